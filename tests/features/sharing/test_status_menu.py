@@ -9,13 +9,15 @@ from dataclasses import replace
 import pytest
 
 from tests.support.fakes.access import someone
-from tests.support.website.site import READS, Site, running_site
+from tests.support.website.people import Door, person
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import Permissions, Role
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.web.core.menus import list_status_pages
 
 SHOP = StatusConfig("shop", ("prod",), title="Shop", public=True)
 HOUSE = StatusConfig("house", ("*",), title="House")
+CLUSTERS = (config_of("prod"), config_of("payroll"))
 
 
 @pytest.fixture(scope="module")
@@ -55,10 +57,26 @@ async def test_go_to_finds_a_page_by_its_title_and_as_status_page(site: Site) ->
 
 
 def test_user_without_clusters_is_offered_only_public_pages() -> None:
-    person = replace(someone(Role.VIEWER), permissions=Permissions())
-    assert [item.href for item in list_status_pages(person, (SHOP, HOUSE))] == ["/status/shop"]
+    nobody = replace(someone(Role.VIEWER), permissions=Permissions())
+    assert [item.href for item in list_status_pages(nobody, (SHOP, HOUSE), CLUSTERS)] == ["/status/shop"]
 
 
 def test_reader_of_a_link_is_offered_no_status_page() -> None:
     reader = replace(someone(Role.VIEWER), via="share")
-    assert list_status_pages(reader, (SHOP, HOUSE)) == ()
+    assert list_status_pages(reader, (SHOP, HOUSE), CLUSTERS) == ()
+
+
+def test_page_without_any_of_the_users_clusters_is_not_offered() -> None:
+    pages = (SHOP, HOUSE, StatusConfig("other-team", ("prod",)), StatusConfig("own", ("pay*",)))
+    offered = list_status_pages(person(Role.VIEWER, ("payroll",)), pages, CLUSTERS)
+    assert [item.href for item in offered] == ["/status/shop", "/status/house", "/status/own"]
+
+
+@READS
+@pytest.mark.parametrize(("role", "is_offered"), [(Role.OPERATOR, False), (Role.ADMIN, True)])
+async def test_go_to_offers_to_add_a_cluster_only_to_those_who_may(site, monkeypatch, role, is_offered) -> None:
+    monkeypatch.setattr(site.platform, "access", Door(site.platform.access))
+    site.platform.access.person = person(role, ("*",))
+    hits = await site.text("/go?q=add+a+cluster", headers={"HX-Request": "true"})
+
+    assert ('href="/add-cluster"' in hits) == is_offered

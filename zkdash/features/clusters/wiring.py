@@ -91,6 +91,6 @@ def setup(app: App) -> None:
             text="Add a cluster",
             href="/add-cluster",
             search_terms="new configuration test connection",
-            is_for_operators=True,
+            is_for_configuring=True,
         ),
     )

@@ -346,10 +346,13 @@ def _to_client_hit(client: FoundClient, cluster_label: str) -> Hit:
 def _list_page_hits(
     request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> Iterator[Hit]:
-    for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
+    dashboard = request.app[ZKDASH]
+    person = current_person(request)
+    may_configure = person is not None and dashboard.access.may_add_clusters(person)
+    for item in (*menus.list_main_pages(), *menus.list_other_pages(person, may_configure=may_configure)):
         if not item.is_only_shortcut:
             yield Hit(item.text, urls.url_for(item.href), keywords=item.search_terms, shortcut=item.shortcut)
-    for item in menus.list_status_pages(current_person(request), request.app[ZKDASH].config.sharing.statuses):
+    for item in menus.list_status_pages(person, dashboard.config.sharing.statuses, dashboard.config.clusters):
         yield Hit(item.text, urls.url_for(item.href), "status page", keywords="status page uptime")
     if not typed_text:
         return

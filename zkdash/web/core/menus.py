@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import parse_qsl, quote
 
-from zkdash.access.permissions import Person
+from zkdash.access.permissions import Permissions, Person
+from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import StatusConfig
 from zkdash.web.core.urls import may_open, url_for, with_query
 
@@ -49,6 +50,8 @@ class MenuItem:
     """If the pages under it are shown as a row of tabs, what it's called as the first of them."""
     is_for_operators: bool = False
     """Whether viewers can't use it, so that their menus leave it out."""
+    is_for_configuring: bool = False
+    """Whether only those who may add clusters can use it."""
     is_only_shortcut: bool = False
     """Whether "Go to" leaves it out, because another entry leads to it."""
     shows_clients: bool = False
@@ -96,7 +99,7 @@ def list_main_pages() -> tuple[MenuItem, ...]:
     return list_items(Menu.MAIN)
 
 
-def list_other_pages(person: Person | None) -> tuple[MenuItem, ...]:
+def list_other_pages(person: Person | None, *, may_configure: bool = False) -> tuple[MenuItem, ...]:
     """Return the pages outside the rail that this user may open."""
     if person is None or person.via in ("none", "token", "share"):
         items = list_items(Menu.OTHERS)
@@ -106,18 +109,27 @@ def list_other_pages(person: Person | None) -> tuple[MenuItem, ...]:
         items = list_items(Menu.OTHERS, Menu.SIGNED_IN)
 
     is_operator = person is not None and person.permissions.operates_some
+    items = tuple(item for item in items if may_configure or not item.is_for_configuring)
     return tuple(item for item in items if is_operator or not item.is_for_operators)
 
 
-def list_status_pages(person: Person | None, pages: Sequence[StatusConfig]) -> tuple[MenuItem, ...]:
-    """Return the status pages that this user may open. Readers of share links are offered none."""
+def list_status_pages(
+    person: Person | None, pages: Sequence[StatusConfig], clusters: Sequence[ClusterConfig]
+) -> tuple[MenuItem, ...]:
+    """Return the status pages that have something for this user. Readers of share links are offered none."""
     if person is None or person.via == "share":
         return ()
     return tuple(
         MenuItem(key=f"status-{page.name}", text=page.title, href=f"/status/{page.name}")
         for page in pages
-        if page.public or person.permissions.role_anywhere
+        if page.public or _shows_visible_cluster(page, person.permissions, clusters)
     )
+
+
+def _shows_visible_cluster(page: StatusConfig, permissions: Permissions, clusters: Sequence[ClusterConfig]) -> bool:
+    if permissions.sees_every_cluster:
+        return True  # also while it's empty, so that they notice
+    return any(page.shows(cluster.identity) and permissions.sees_cluster(cluster.name) for cluster in clusters)
 
 
 def find_rail_entry(page: str) -> str:

@@ -308,12 +308,13 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
     page_url = str(request.rel_url).removeprefix(urls.get_base_path()) or "/"
     is_live = request.method != "POST" and route in request.app[LIVE] and len(page_url) <= MAX_LIVE_URL_LENGTH
     is_in_team_view = current_team_view() is not None
+    config = request.app[ZKDASH].config
 
     return {
         "layout": _choose_layout(request),
         "signed_in": person if person is not None and person.via != "none" and not is_in_team_view else None,
         "other_places": menus.list_other_pages(person),
-        "status_places": menus.list_status_pages(person, request.app[ZKDASH].config.sharing.statuses),
+        "status_places": menus.list_status_pages(person, config.sharing.statuses, config.clusters),
         "role": person.role.word if person is not None else "",
         "acts_in_part": operates_only_some_clusters(person),
         "acts_on": partial(can_operate, person),

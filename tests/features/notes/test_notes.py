@@ -118,6 +118,14 @@ async def test_author_reads_their_internal_note_and_the_neighbour_does_not(site:
     assert await find_places(site, "sue", text) == set()
 
 
+async def test_note_that_a_status_page_shows_is_readable_on_the_other_pages_too(site: Site) -> None:
+    await write(site, "root", "public", "see wiki/disks")
+    assert await find_places(site, "dan", "wiki/disks") == {"payroll", "house", "payroll outage", "list"}
+
+    set_pages(site, SHOP)
+    assert await find_places(site, "dan", "wiki/disks") == set()
+
+
 async def test_text_that_may_name_something_hidden_can_only_be_retracted(site: Site) -> None:
     await write(site, "root", "internal", "/secret is full")
 

@@ -55,8 +55,8 @@ class ScopedNote:
         """Return whether somebody may read its text. It gives nothing away to those who see what its author saw."""
         if not self.is_listed_for(visible):
             return False
-        if not visible.policy.notes:
-            return True  # only a note that anyone can read is listed
+        if self.pages and not self.note.is_retracted:
+            return True  # a status page shows it to everybody who sees its clusters
         has_same_access = self.note.author_access == fingerprint_access(visible.permissions)
         return has_same_access or visible.reader.may_read_text(self.note.text, self.clusters)
 

@@ -204,7 +204,7 @@ async def test_a_server_with_too_many_connections_says_which_setting_to_raise(
     async with reading(server.address, signals=signals, connected=False):
         await until(lambda: signals)
     assert signals[0] == Unreachable(f"{server.address}: {CLOSES_EVERYTHING_REASON}", Diagnosis.CLOSES_CONNECTIONS)
-    assert "raise maxClientCnxns" in CLOSES_EVERYTHING_REASON
+    assert "(maxClientCnxns)" in CLOSES_EVERYTHING_REASON
 
 
 class Page(BaseHTTPRequestHandler):

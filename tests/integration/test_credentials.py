@@ -61,7 +61,8 @@ def test_cluster_is_lost_while_sasl_credentials_are_rejected_or_missing(
     missing = f"[zookeeper:missing]\nservers = {sasl_server.address}\nauth = ada:right\n"
     section = f"[zookeeper:prod]\nservers = {sasl_server.address}\nsasl = ada:"
     dash = zkdash(config=missing + section + "wrong").start()
-    assert dash.wait_cause("missing", "auth-failed", 10)["reason"] == "authentication required: set sasl"
+    reason = dash.wait_cause("missing", "auth-failed", 10)["reason"]
+    assert reason == "authentication required: the server doesn't accept digest credentials"
     failed = dash.wait_cause("prod", "auth-failed", 10)
     assert (failed["kind"], failed["to"]) == ("notice", None)  # no change: it was LOST from the start
     status = dash.cluster("prod")
@@ -134,9 +135,11 @@ def test_a_server_that_enforces_authentication_was_never_connected(
     # The session timeout is long, so that the cluster isn't reported as never connected before the server answers.
     section = f"[zookeeper:prod]\nservers = {strict_server.address}\nsession_timeout = 1m\n"
     dash = zkdash(config=section).start()
-    assert dash.wait_cause("prod", "auth-failed", 10)["reason"] == "authentication required: set auth or sasl"
+    assert dash.wait_cause("prod", "auth-failed", 10)["reason"] == "authentication required: zkdash has no credentials"
     for path in ("/", "/clusters/prod", "/clusters/prod/znodes"):
-        assert "authentication required: set auth or sasl" in Page(dash.get(path).text).text.lower()
+        text = Page(dash.get(path).text).text.lower()
+        assert "authentication required: zkdash has no credentials" in text
+        assert "set user:password in the cluster's sasl or auth option" in text
     assert dash.causes("prod") == ["starting", "auth-failed"]
     with kazoo_client(strict_server.address, auth_data=[("digest", "ada:right")]) as client:
         client.create("/private", b"", acl=[make_digest_acl("ada", "right", all=True)])
@@ -262,7 +265,7 @@ def test_server_with_untrusted_certificate_is_refused(tls_dash: ZkDashProcess) -
 def test_missing_client_certificate_is_named(tls_dash: ZkDashProcess) -> None:
     tls_dash.wait_for(lambda: "client certificate" in tls_dash.cluster("anonymous")["reason"], 20, "the reason")
     tls_dash.wait_for(lambda: "troubleshooting#tls" in tls_dash.get("/clusters/anonymous").text, 20, "the next step")
-    assert "raise maxClientCnxns" not in tls_dash.log
+    assert "(maxClientCnxns)" not in tls_dash.log
 
 
 def test_a_certificate_that_expires_soon_is_an_incident(

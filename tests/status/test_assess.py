@@ -241,14 +241,11 @@ def test_cluster_is_urgent_while_it_is_critical_or_about_to_be(signals, is_urgen
     assert assess_cluster(signals, NOW).is_urgent is is_urgent
 
 
-def test_missing_path_is_named_with_what_to_do() -> None:
+def test_missing_path_is_named_without_advice_because_links_show_it_too() -> None:
     condition = assess_cluster(given(replace(CONNECTED, missing_path="/app"), "not-probed"), NOW)
 
     assert explain_zookeeper(condition) == ("The configured path ", "/app", " doesn't exist in this cluster.")
-    assert describe_condition(condition) == (
-        "/app doesn't exist in this cluster.",
-        "Connected. zkdash never creates the configured path. Check the path option.",
-    )
+    assert describe_condition(condition) == ("/app doesn't exist in this cluster.", "Connected.")
 
 
 @pytest.mark.parametrize("records", [[], [RECORD], [replace(RECORD, is_planned=True)]])

@@ -267,8 +267,8 @@ async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypa
 @pytest.mark.parametrize(
     ("credentials", "message"),
     [
-        ({}, "set auth or sasl"),
-        ({"auth": (("digest", "ada:right"),)}, "set sasl"),
+        ({}, "zkdash has no credentials"),
+        ({"auth": (("digest", "ada:right"),)}, "the server doesn't accept digest credentials"),
     ],
 )
 async def test_a_server_that_refuses_the_first_request_was_never_connected(

@@ -41,6 +41,9 @@ _LEAVE_CONTAINER = FirstStep(
     why="In a container, localhost is the container itself.",
     help_path=CONNECTING_HELP,
 )
+CHECK_PATH = FirstStep(
+    "Check the cluster's path option.", why="zkdash never creates the configured path.", help_path=CONNECTING_HELP
+)
 _NOTHING_ANSWERS = (None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE)
 
 
@@ -70,7 +73,7 @@ def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> 
 
 def _advise_on_denied_access(config: ClusterConfig) -> str:
     if config.sasl:
-        return "Check the credentials in the cluster's sasl option."
+        return "Check the credentials in the cluster's sasl option. If the servers use digest, set auth instead."
     if config.auth:
         return "If the servers use SASL, move the credentials from auth to the sasl option."
     return "Set user:password in the cluster's sasl or auth option."

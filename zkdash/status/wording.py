@@ -97,10 +97,9 @@ def describe_zookeeper(condition: ClusterCondition) -> Description:
         case Problem.NO_WRITES:
             return Description("Writes are stalled.", "Clients can read, but their writes hang.")
         case Problem.PATH_NOT_FOUND:
-            advice = "zkdash never creates the configured path. Check the path option."
             return Description(
                 f"{condition.session.missing_path} doesn't exist in this cluster.",
-                f"{describe_connected_cluster(verdict).sentence} {advice}",
+                describe_connected_cluster(verdict).sentence,
             )
         case Problem.NONE | Problem.HEALTH_UNKNOWN | Problem.DEGRADED | Problem.AT_RISK:
             return describe_connected_cluster(verdict)

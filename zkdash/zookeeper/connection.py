@@ -60,7 +60,7 @@ MAX_ATTEMPT_TIMEOUT_S = 5.0
 MIN_ATTEMPT_TIMEOUT_S = 1.0
 OTHER_ENSEMBLE_REASON = "belongs to another ensemble"
 CLOSES_EVERYTHING_REASON = (
-    "is closing every new connection: it has too many from this host (raise maxClientCnxns), "
+    "is closing every new connection: it has too many from this host (maxClientCnxns), "
     "or it's a proxy in front of a server that is down"
 )
 CLOSES_EVERYTHING_WITH_TLS_REASON = (

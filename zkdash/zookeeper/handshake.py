@@ -255,20 +255,21 @@ async def _confirm_access(client: Any, frames: Frames, sasl: SaslConfig | None) 
     while True:
         header, _ = ReplyHeader.deserialize(await frames.read(), 0)
         if header.err == AUTHENTICATION_REQUIRED:
-            advice = _advise_on_credentials(has_auth=bool(client.auth_data), has_sasl=bool(sasl))
-            raise AuthFailedError(f"authentication required: {advice}")
+            finding = _describe_credentials(has_auth=bool(client.auth_data), has_sasl=bool(sasl))
+            raise AuthFailedError(f"authentication required: {finding}")
         if header.xid == PING_XID:
             return
 
 
-def _advise_on_credentials(*, has_auth: bool, has_sasl: bool) -> str:
+def _describe_credentials(*, has_auth: bool, has_sasl: bool) -> str:
+    """Readers of share links see this too, so what to do is in `connection_advice.py`."""
     if has_auth and has_sasl:
         return "the server accepts neither auth nor sasl"
     if has_auth:
-        return "set sasl"
+        return "the server doesn't accept digest credentials"
     if has_sasl:
-        return "set auth"
-    return "set auth or sasl"
+        return "the server doesn't accept SASL credentials"
+    return "zkdash has no credentials"
 
 
 # SASL

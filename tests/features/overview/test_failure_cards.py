@@ -12,6 +12,7 @@ from tests.support.until import until
 from tests.support.website.fleet import acknowledge, lose, set_tags
 from tests.support.website.overview import find_card, list_cards, list_rows, read_card
 from tests.support.website.people import Door, may, person
+from tests.support.website.share_links import share
 from tests.support.website.signed import OURS
 from tests.support.website.site import config_of, message, message_with, running_site
 from tests.support.website.trouble import publish_note, report_rule
@@ -202,3 +203,17 @@ async def test_outage_on_the_wall_has_no_buttons_and_is_solid_red_until_acknowle
     await acknowledge(site, "other", "")
     await site.settled()
     assert "trouble--loud" not in await site.text("/?view=wall")
+
+
+async def test_next_step_for_a_missing_path_is_left_out_of_links(site):
+    site["other"].config = replace(site["other"].config, path="/gone")
+    site["other"]._is_path_missing = True
+    site["other"].drop()
+    site["other"].connect()
+    await site.settled()
+
+    for url in ("/", "/clusters/other"):
+        assert "path option" in await site.text(url)
+        shared = await site.text(await share(site, url, "live"))
+        assert "/gone" in shared
+        assert "path option" not in shared

@@ -11,7 +11,7 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.wording import describe_observation
-from zkdash.ensemble.connection_advice import find_connection_step
+from zkdash.ensemble.connection_advice import CHECK_PATH, find_connection_step
 from zkdash.ensemble.failures import FirstStep, are_all_members_known
 from zkdash.features.overview.cards import Card, Cards, Element
 from zkdash.features.overview.failures import Failure, Failures
@@ -84,6 +84,8 @@ class FailureCards:
             if place is Place.OVERVIEW
         ]
         step = find_connection_step(first.cluster, condition.ensemble) or additions.first_step
+        if condition.problem is Problem.PATH_NOT_FOUND:
+            step = CHECK_PATH
         # Through a link, a cluster's page lists the public notes below the card, and says nothing about replicas.
         is_shared_cluster_page = place is Place.CLUSTER_PAGE and not viewer.policy.notes
         zone_disagreement = self._dashboard.replicas.zones.disagreements.get(first.cluster.name, "")

@@ -518,3 +518,10 @@ async def test_snapshot_from_before_1_0_works_unless_it_may_show_secrets_that_ar
 )
 async def test_form_suggests_the_name_of_the_page_as_a_title(site: Site, of: str, title: str) -> None:
     assert f'value="{title}"' in await site.text("/shares/new", params={"of": of})
+
+
+@READS
+@pytest.mark.parametrize(("page", "has_znodes"), [("/znodes/app", True), ("/znodes", False), ("", False)])
+async def test_team_view_that_is_shared_from_a_znode_includes_its_subtree(site: Site, page, has_znodes) -> None:
+    form = await site.text("/shares/new", params={"of": f"/clusters/prod{page}"})
+    assert ('name="znodes" value="yes" checked' in form) == has_znodes

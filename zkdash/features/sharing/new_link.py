@@ -148,6 +148,7 @@ async def _suggest_values(request: web.Request, form: ShareForm, page: SharedPag
         "pattern": selector if follows_tags else "",
         "title": "Wall screen" if is_wall else await build_outage_title(page) or build_menu_title(page),
         "clusters": ",".join(name for name in operated if name in shown),
+        "znodes": "" if page.scope.path == "/" else "yes",
         "paths": "" if page.scope.path == "/" else page.scope.path,
     }
 

@@ -112,8 +112,8 @@ groups:
         expr: increase(zkdash_server_digest_mismatches_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.server }} reports digest mismatches, so its data is corrupt"
-          description: "Check the server log before writing or restarting anything."
+          summary: "{{ $labels.cluster }}: {{ $labels.server }} reports digest mismatches, so its data differs from the leader's"
+          description: "Check the logs of this server and of the leader before writing or restarting anything. Either may have the damaged data."
       - alert: ZooKeeperThreadErrors
         # Followers report the loss of their leader as such an error.
         expr: >-

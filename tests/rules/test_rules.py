@@ -369,6 +369,14 @@ async def test_increase_of_error_counter_fires_and_resolves_after_five_quiet_min
     assert desk.said()[3:] == [(rule, name, Cause.RESOLVED) for name in NAMES]
 
 
+async def test_digest_mismatch_does_not_say_whose_data_is_damaged() -> None:
+    """A damaged leader makes the healthy servers report mismatches."""
+    desk = await Desk().start()
+    for value in (5, 5, 6):
+        desk.see(digest_mismatches_count=value)
+    assert "the logs of this server and of the leader" in desk.recorded[0].reason
+
+
 async def test_a_counter_that_a_restart_sets_back_does_not_fire() -> None:
     desk = await Desk().start()
     for value in (900, 900, 0, 0):

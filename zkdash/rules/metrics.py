@@ -200,7 +200,10 @@ RULES: tuple[Rule[Probes], ...] = (
             observed="has found {} in the last 5 minutes",
             unit="digest mismatch",
             unit_plural="digest mismatches",
-            advice="the server log before writing or restarting anything",
+            advice=(
+                "the logs of this server and of the leader before writing or restarting anything, "
+                "because either may have the damaged data"
+            ),
             window_ms=WINDOW_MS,
         ),
         firing="has digest mismatches on {subject}",

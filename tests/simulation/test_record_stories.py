@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.player import play_and_judge
-from tests.simulation.stories import write
+from tests.simulation.stories import WARM_UP_S, write
 
 
 def list_records(outcome, path=1):
@@ -63,6 +63,12 @@ def test_evidence_at_the_end_of_a_cut_also_corrects_its_part_before_a_maintenanc
 def test_stall_that_becomes_an_outage_while_zkdash_restarts_is_one_record():
     outcome = play_and_judge(write("freeze 1 2", 14, "restart 2", 20, "start 1 2", 25))
     assert describe(outcome) == [("downtime", "Unreachable", "ensemble")]
+
+
+def test_disconnect_that_becomes_an_outage_while_zkdash_restarts_is_one_record():
+    outcome = play_and_judge(write("kill 1 2", 4, "restart 2", 20, "start 1 2", 15))
+    (record,) = outcome.past_by_path[1].records
+    assert (record["kind"], record["span"].start) == ("downtime", pytest.approx(WARM_UP_S, abs=1))
 
 
 @pytest.mark.parametrize("upkeep", ["rename 1", "remove 1"])

@@ -353,6 +353,15 @@ async def join_interrupted_records(connection: Connection, name: str, revision: 
         select(outage_notes).where(outage_notes.c.outage_id == former.c.id).exists(),
         select(shares).where(shares.c.address.contains("/outages/" + cast(former.c.id, Text))).exists(),
     )
+    is_no_milder = (former.c.impact == later.c.impact) | (
+        (former.c.impact == "no-writes") & (later.c.impact == "unavailable")
+    )
+    began_as_disconnect = and_(  # watching ended before the session timeout
+        former.c.impact == "none",
+        later.c.impact.in_(("no-writes", "unavailable")),
+        later.c.started_at <= former.c.ended_at,
+        ~later.c.is_continuation,
+    )
     pairs = select(former.c.id, former.c.started_at, later.c.id, later.c.started_at).where(
         former.c.cluster == name,
         former.c.is_unwatched,
@@ -362,8 +371,8 @@ async def join_interrupted_records(connection: Connection, name: str, revision: 
         later.c.id > former.c.id,
         later.c.started_at <= former.c.ended_at + _MAX_INTERRUPTION_MS,
         or_(later.c.ended_at.is_(None), later.c.ended_at >= former.c.ended_at),
-        (former.c.impact == later.c.impact) | ((former.c.impact == "no-writes") & (later.c.impact == "unavailable")),
-        *(former.c[column] == later.c[column] for column in ("is_own_fault", "is_planned", "subject")),
+        (is_no_milder & (former.c.is_planned == later.c.is_planned)) | began_as_disconnect,
+        *(former.c[column] == later.c[column] for column in ("is_own_fault", "subject")),
     )
     for former_id, former_start, later_id, later_start in (await connection.execute(pairs)).all():
         extension = {"started_at": min(former_start, later_start), "revision": revision}

@@ -389,6 +389,20 @@ def test_only_server_that_freezes_costs_all_of_its_clients_their_sessions() -> N
     assert only(facts([*lost, *others(1)], *alone, before=before)).kind is LossKind.UNKNOWN
 
 
+def test_tls_error_is_neither_a_freeze_nor_a_sign_of_health() -> None:
+    def explain(*lost: Session) -> LossVerdict:
+        given = facts(lost, ("zk2", 32, SILENT), ("zk2", 60, FOLLOWER))
+        why_by_state = {SILENT: "TLS failed: certificate has expired"}
+        changes = [replace(change, why=why_by_state.get(change.now, "")) for change in given.state_changes]
+        return only(replace(given, state_changes=changes))
+
+    assert explain(session(1, 50, 31)).kind is LossKind.UNKNOWN
+
+    left_before = explain(session(1, 46, 27, closed=29))
+    assert left_before.kind is LossKind.CLIENT
+    assert "zk2 was responsive throughout." not in left_before.evidence
+
+
 def test_clients_of_a_load_balancer_are_not_blamed_if_a_server_behind_it_may_have_failed() -> None:
     before = (("zk2", -900, ServerState.LOAD_BALANCER),)
     flaps = ("zk2", 36, SILENT), ("zk2", 38, ServerState.LOAD_BALANCER)

@@ -101,6 +101,13 @@ class LossFacts:
     _return_times_by_address: dict[str, dict[Session, int]] = field(default_factory=dict, init=False)
     _connection_limit_cache: dict[tuple[str, int], bool] = field(default_factory=dict, init=False)
 
+    def __post_init__(self) -> None:
+        # A server with which TLS fails does respond, and may serve its clients as usual.
+        self.state_changes = [
+            replace(change, now=ServerState.NOT_REACHABLE) if change.is_tls_failure else change
+            for change in self.state_changes
+        ]
+
     @property
     def expiry_tolerance_ms(self) -> int:
         """How far the time of an expiry may be off."""

@@ -868,7 +868,10 @@ def _list_evidence_that_clears_servers(draft_verdict: LossVerdict, facts: LossFa
 
     connected_at = min(since, _find_first_disconnect_time(draft_verdict.sessions))
     servers_and_leader = {*servers, facts.find_leader_at(since)}
-    if not any(facts.find_failures(server, connected_at, until) for server in servers_and_leader):
+    has_any_failed = any(facts.find_failures(server, connected_at, until) for server in servers_and_leader)
+    states = find_states_during(facts.state_changes, connected_at, until)
+    was_any_unseen = any(ServerState.NOT_REACHABLE in states.get(server, ()) for server in servers)
+    if not has_any_failed and not was_any_unseen:
         evidence.append(f"{listed(servers)} {'was' if len(servers) == 1 else 'were'} responsive throughout.")
     return tuple(evidence)
 

@@ -674,7 +674,7 @@ async def test_incidents_are_marked_in_the_timeline(shared_site: Site) -> None:
     fired_incident = await opened(shared_site, "zk2:2181")
 
     text = await shared_site.text("/timeline")
-    assert "lane__mark--critical" in text
+    assert "lane__mark--critical" in text.partition('class="legend"')[0]
     assert f'<a class="lane__incident" href="/alerts/incidents/{fired_incident.id}" aria-label="' in text
 
     event: Any = await shared_site.text(f"/timeline/events/{fired_incident.opened_event_id}")

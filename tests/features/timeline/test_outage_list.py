@@ -179,17 +179,20 @@ async def test_each_kind_has_its_own_name_and_only_downtime_is_red(site: Site) -
     assert ">1 outage · 2 data losses · 1 application problem · 1 planned<" in page
     assert "ongoing, planned" in page
     assert 'lanes__note--maintenance">maintenance now<' in page
-    for name, state in {"b-us": "application-problem", "c-us": "maintenance", "d-eu": "data-loss"}.items():
+    for name, state in {"b-us": "application-problem", "d-eu": "data-loss"}.items():
         assert list_bars(page, name) - {"unknown", "connecting"} == {"connected", state}
+    assert list_bars(page, "c-us") - {"unknown", "connecting", "up-in-maintenance"} == {"connected", "maintenance"}
+    assert all(f"</svg>{text}</li>" in page for text in ("Planned outage", "Critical alert"))
+    assert "Info alert" not in page
 
 
 @pytest.mark.parametrize("url", ["/timeline", "/"])
 async def test_open_page_gets_the_maintenance_of_a_cluster_that_stays_up(site: Site, url: str) -> None:
     async with await site.listen(url) as viewer:
-        assert "lane__bar--maintenance" not in await message(viewer)
+        assert "lane__bar--up-in-maintenance" not in await message(viewer)
         await start_maintenance(site, "a-us")
-        await message_with(viewer, 'id="lane-a-us"', "lane__bar--maintenance")
-    assert "maintenance" not in list_bars(await site.text(url), "b-us")
+        await message_with(viewer, 'id="lane-a-us"', "lane__bar--up-in-maintenance")
+    assert not {"maintenance", "up-in-maintenance"} & list_bars(await site.text(url), "b-us")
 
 
 async def test_outages_beyond_the_limit_are_still_counted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -198,13 +198,18 @@ def test_lane_is_unknown_while_zkdash_is_blind_unless_an_outage_is_known() -> No
     ("changes", "maintenance", "expected"),
     [
         ({"is_planned": True}, [], "connected maintenance maintenance maintenance connected"),
+        (
+            {"is_planned": True},
+            [Period(0, 90)],
+            "up-in-maintenance maintenance maintenance maintenance up-in-maintenance",
+        ),
         ({"mark": OutageMark.PLANNED}, [], "connected maintenance maintenance maintenance connected"),
         ({"mark": OutageMark.NOT_AN_OUTAGE}, [], "connected not-an-outage connected"),
         ({"impact": Impact.DATA_LOST}, [], "connected data-loss lost data-loss connected"),
         ({"impact": Impact.APP_UNAVAILABLE}, [], "connected application-problem lost application-problem connected"),
         ({"impact": Impact.APP_UNAVAILABLE, "mark": OutageMark.PLANNED}, [], "connected lost connected"),
-        ({}, [Period(0, 90)], "maintenance outage lost outage maintenance"),
-        ({"is_own_fault": True}, [Period(0, 90)], "maintenance unknown maintenance"),
+        ({}, [Period(0, 90)], "up-in-maintenance outage lost outage up-in-maintenance"),
+        ({"is_own_fault": True}, [Period(0, 90)], "up-in-maintenance unknown up-in-maintenance"),
     ],
 )
 def test_lane_is_only_down_for_downtime(changes: dict, maintenance: list[Period], expected: str) -> None:

@@ -46,7 +46,7 @@ SHARED_STYLESHEETS = (
 """The stylesheets of all pages that can be shared."""
 FRAME_CLASSES = frozenset((
     "bare", "bare__top", "bare__title", "bare__words", "bare__view", "main", "live", "live__text", "patterns",
-    "hatch__ground", "hatch__line", "stripes__ground", "stripes__line", "tip",
+    "hatch__ground", "hatch__line", "stripes__ground", "stripes__line", "lane__bar--connected", "tip",
 ))  # fmt: skip
 """The classes of templates/sharing/snapshot.html, and of the tooltips."""
 RELEASED_STYLES_FILE = Path(__file__).with_name("released_styles.json.xz")

@@ -12,10 +12,11 @@ from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.features.recorder.service import RecorderService
@@ -132,8 +133,19 @@ class RenderedLanes:
             texts["data-loss"] = "Data loss or application problem"
         if "not-an-outage" in states:
             texts["not-an-outage"] = "Not an outage"
-        texts["maintenance"] = "Maintenance"
+        texts[lanes.UP_IN_MAINTENANCE] = "Maintenance"
+        if "maintenance" in states:
+            texts["maintenance"] = "Planned outage"
         return {f"lane__bar--{state}": text for state, text in texts.items()}
+
+    @property
+    def marked_severities(self) -> list[Severity]:
+        """The severities of the lanes' marks, worst first. The bars stand for the alerts about zkdash's session."""
+        found: set[Severity] = set()
+        for group in self.groups:
+            for lane in group.lanes:
+                found.update(alert.severity for alert in lane.incidents if alert.rule not in STATE_RULES)
+        return sorted(found, key=lambda severity: severity.rank)
 
     def to_percent(self, at: int) -> float:
         """Return the position of a time on the axis."""
@@ -310,7 +322,7 @@ class TimelineViews(SitePart):
             current_state = ""
             failure = ""
             if extends_to_now and cluster is not None:
-                current_state = spans[-1].state
+                current_state = "maintenance" if spans[-1].state == lanes.UP_IN_MAINTENANCE else spans[-1].state
                 condition = self._dashboard.status.get(name)
                 if condition.impact is not Impact.NONE and condition.problem is not Problem.NEVER_CONNECTED:
                     failure = name_problem(condition)

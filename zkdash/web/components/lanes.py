@@ -38,7 +38,16 @@ OVERHANG_PERCENT = 100
 MAX_CLOCK_AXIS_MS = 36 * HOUR_MS
 """A longer axis is labelled with days."""
 TROUBLE_STATES = ("suspended", "outage", "lost")
-NOTABLE_STATES = ("not-an-outage", "maintenance", "application-problem", "data-loss", *TROUBLE_STATES)
+UP_IN_MAINTENANCE = "up-in-maintenance"
+"""Connected during a maintenance. The state "maintenance" is a planned outage."""
+NOTABLE_STATES = (
+    UP_IN_MAINTENANCE,
+    "not-an-outage",
+    "maintenance",
+    "application-problem",
+    "data-loss",
+    *TROUBLE_STATES,
+)
 """They have a minimum width. Only the TROUBLE_STATES are time in which ZooKeeper was away."""
 DRAWING_ORDER = ("connected", "unknown", "connecting", *NOTABLE_STATES)
 """The states in drawing order. Later ones are drawn on top. In an "outage", zkdash's session is connected."""
@@ -316,7 +325,8 @@ def overlay_outages(
         "outage": downtimes,
         "data-loss": merge_periods(periods[OutageKind.DATA_LOSS]),
         "application-problem": merge_periods(periods[OutageKind.APPLICATION]),
-        "maintenance": excuses.get("maintenance", []),
+        "maintenance": merge_periods(periods[OutageKind.PLANNED]),
+        UP_IN_MAINTENANCE: excuses.get("maintenance", []),
     }
     for state, times in while_connected.items():
         lane = _replace_states(lane, times, old=("connected",), new=state)

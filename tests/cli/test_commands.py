@@ -185,6 +185,8 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
         (["chek"], "unknown command chek; did you mean check?"),
         (["help"], "unknown command help; did you mean --help?"),
         (["prod=h", "demo"], "the command must be the first argument, as in: zkdash demo"),
+        (["status"], "unknown command status; the commands are add, alerts, "),
+        (["localhost"], "If it's a server, give its cluster a name, as in: zkdash prod=localhost"),
         (["zk1:2181"], "give the cluster zk1:2181 a name, as in: zkdash prod=zk1:2181"),
         (["/etc/hostname"], "use -c for a configuration file: zkdash -c /etc/hostname"),
         (["--listen"], "argument --listen: expected one argument"),

@@ -129,6 +129,11 @@ def check_cluster_argument(text: str) -> str:
         raise argparse.ArgumentTypeError(f"unknown command {text}; did you mean {similar[0]}?")
     if Path(text).is_file():
         raise argparse.ArgumentTypeError(f"use -c for a configuration file: zkdash -c {text}")
+    if text.replace("-", "").isalpha():  # it may be a host name, but few of those are just a word
+        raise argparse.ArgumentTypeError(
+            f"unknown command {text}; the commands are {', '.join(COMMANDS)}. "
+            f"If it's a server, give its cluster a name, as in: zkdash prod={text}"
+        )
     raise argparse.ArgumentTypeError(f"give the cluster {text} a name, as in: zkdash prod={text}")
 
 

@@ -164,9 +164,14 @@ async def test_file_changed_during_reload_is_read_again() -> None:
     assert reload.platform.config is changed
 
 
+async def test_options_that_each_request_reads_need_no_restart() -> None:
+    web = WebConfig(public_url="https://x.example", editor="https://y.example{path}", hosts=("z",), components=True)
+    assert await Reloading()(replace(CONFIG, web=web)) == ""
+
+
 async def test_options_requiring_a_restart_are_shown_until_then() -> None:
     reload = Reloading()
-    changed = replace(CONFIG, web=WebConfig(public_url="https://x.example"))
+    changed = replace(CONFIG, web=WebConfig(public_url="https://x.example/zk", base_path="/zk"))
     assert await reload(changed) == "Restart zkdash to apply the changes in [web]."
     assert await reload(changed) == "Restart zkdash to apply the changes in [web]."
     assert reload.platform.needs_restart

@@ -240,8 +240,9 @@ def users_file(files: Iterable[Path], environ: Mapping[str, str]) -> Path | None
 
 def needs_restart(old: Config, new: Config) -> list[str]:
     """Return the changed sections that require a restart, because SIGHUP can't apply them."""
-    # A reload applies these options.
-    new = replace(new, web=replace(new.web, releases=old.web.releases, embed_in=old.web.embed_in))
+    # A reload applies these options. If public_url gets another path, base_path differs too.
+    reloaded_options = ("components", "editor", "embed_in", "hosts", "public_url", "releases")
+    new = replace(new, web=replace(new.web, **{name: getattr(old.web, name) for name in reloaded_options}))
     changed_asab_options = set(old.asab) ^ set(new.asab)
     changed = {section for section, _key, _value in changed_asab_options}
     for name, section in SECTIONS.items():

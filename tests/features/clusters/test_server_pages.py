@@ -80,10 +80,12 @@ async def test_open_page_shows_figures_within_five_seconds_but_not_after_each_pr
         assert page.is_current
 
         renderings = page.renderings.number
-        for _ in range(49):
-            skip_ahead(0.1)
-            await asyncio.sleep(0.001)
-        assert page.renderings.number > renderings or not page.is_current
+        skipped_ms = 0
+        while page.is_current and page.renderings.number == renderings:
+            assert skipped_ms < 4900
+            skipped_ms += 50
+            skip_ahead(0.05)
+            await asyncio.sleep(0)  # one round of the event loop, in which due timers fire
         await message_with(viewer, "987")
 
         await until(lambda: page.is_current)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from tests.support.builders.verdicts import view_of
+from zkdash.features.clusters.pages import _compute_numbers
 from zkdash.features.clusters.vitals import list_vitals
+from zkdash.features.overview.meter import ClusterMeter
 from zkdash.web.components.numbers import Numbers
 from zkdash.web.components.sparkline import to_trend_path
 
@@ -29,3 +32,11 @@ def test_sparkline_without_a_current_value_ends_with_a_gap() -> None:
 
 def test_data_size_is_shown_where_it_is_reported() -> None:
     assert list(show(Numbers(data_bytes=2048, outstanding_requests=0)))[-1] == "Data size"
+
+
+def test_request_rate_is_the_overviews_until_there_is_another_one() -> None:
+    meter = ClusterMeter()
+    meter.numbers = Numbers(requests_per_s=45)
+
+    assert _compute_numbers(view_of("leader, 2 × follower", ""), meter).requests_per_s == 45
+    assert _compute_numbers(view_of("3 × down", ""), meter).requests_per_s is None

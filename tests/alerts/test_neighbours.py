@@ -1,0 +1,29 @@
+"""Clusters on the same servers share alerts, but a team's route learns nothing about the others."""
+
+from __future__ import annotations
+
+import json
+
+from tests.support.builders.observations import T0
+from zkdash.alerts.deliveries import DeliveryKind
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.message import MessageContext, build_message
+from zkdash.common.events import Cause, Severity
+
+PATHS = ClusterLookup(clusters_on_same_ensemble=lambda _name: ("kafka", "solr"))
+NO_LEADER = Incident(1, "kafka", "no-leader", "", Severity.CRITICAL, Cause.FIRING, "", T0, 1, T0)
+
+
+def find_group_for_solr(**fields):
+    context = MessageContext(cluster_lookup=PATHS, route_matches_cluster=lambda name: name == "solr", **fields)
+    message = build_message(DeliveryKind.FIRING, [NO_LEADER], "solr-team", T0, context)
+    return json.loads(message)["data"]["incidents"][0]["group"]
+
+
+def test_group_names_no_neighbour() -> None:
+    assert find_group_for_solr() == "solr/outage"
+
+
+def test_open_alert_keeps_the_group_that_its_receiver_knows() -> None:
+    reported = {"cluster": "solr", "label": "solr", "clusters": ["solr"], "tags": {}, "group": "kafka/outage"}
+    assert find_group_for_solr(last_reported={("solr-team", 1): reported}) == "kafka/outage"

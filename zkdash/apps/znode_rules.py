@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import fnmatch
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from functools import partial
 from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
@@ -98,13 +98,12 @@ def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
     if rule.condition.kind not in _CONDITIONS_ON_MATCH_COUNT:
         unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
     patterns = rule.path.split("/")
-    needed = [path for path in unreadable if all(map(fnmatchcase, path.rstrip("/").split("/"), patterns))]
+    needed = [path for path in unreadable if all(map(fnmatch.fnmatchcase, path.rstrip("/").split("/"), patterns))]
     return f"zkdash can't read {listed(sorted(needed), _MAX_NAMED_ZNODES + 1)}." if needed else ""
 
 
 def _list_matches(rule: ZnodeRuleConfig, snapshot: Snapshot) -> list[str]:
-    patterns = rule.path.split("/")
-    return [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
+    return _filter_paths(snapshot.znodes, rule.path)
 
 
 def _is_gone(path: str, snapshot: Snapshot) -> bool:
@@ -131,12 +130,13 @@ def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
     """Return whether a rule can have an evaluation for this path."""
     if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
         return path == rule.path
-    return path == rule.path + OTHER_ZNODES or _matches_patterns(path, rule.path.split("/"))
+    return path == rule.path + OTHER_ZNODES or bool(_filter_paths([path], rule.path))
 
 
-def _matches_patterns(path: str, patterns: list[str]) -> bool:
-    names = path.split("/")
-    return len(names) == len(patterns) and all(map(fnmatchcase, names, patterns))
+def _filter_paths(candidates: Iterable[str], pattern: str) -> list[str]:
+    """Return the paths that match a rule's pattern. They have as many slashes as it, so no * stands for one."""
+    depth = pattern.count("/")
+    return fnmatch.filter([path for path in candidates if path.count("/") == depth], pattern)
 
 
 def _check_match_count(rule: ZnodeRuleConfig, snapshot: Snapshot) -> Evaluation:

@@ -88,8 +88,9 @@ async def _add_states_of_clusters(
         elif states and states[-1] is not None:
             disconnected.append(name)
 
-    their_events = await events.find(clusters=connected, since=since, until=until, limit=MAX_EVIDENCE_EVENTS)
-    affected = {event.cluster for event in their_events if event.from_state is State.CONNECTED}
+    limit = MAX_EVIDENCE_EVENTS * len(connected)  # or in a mass failure, some clusters would seem unaffected
+    transitions = await events.find(clusters=connected, states=list(State), since=since, until=until, limit=limit)
+    affected = {event.cluster for event in transitions if event.from_state is State.CONNECTED}
     return replace(
         evidence,
         other_clusters={name: ensemble_by_cluster[name] for name in connected},

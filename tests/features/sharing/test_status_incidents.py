@@ -87,7 +87,7 @@ async def test_warning_is_minor_until_somebody_publishes_a_note(site: Site) -> N
     await report_rule(site, "orders", "fsync")
 
     assert await read_section(site, "now") == "All systems operational"
-    assert "1 minor incident without downtime" in await read_section(site, "past")
+    assert "1 recent minor incident without downtime" in await read_section(site, "past")
     assert await read_feed_ids(site) == ["1"]
 
     await publish_note(site, 1, "We are replacing a disk.")

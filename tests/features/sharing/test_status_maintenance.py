@@ -19,7 +19,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.web import SharingConfig, StatusConfig
-from zkdash.features.sharing import status, status_content
+from zkdash.features.sharing import status, status_content, status_maintenance
 from zkdash.status import tracker
 from zkdash.status.marks import Marking
 from zkdash.store import schema
@@ -300,3 +300,12 @@ async def test_feed_is_updated_when_an_entry_gets_another_outage(site: Site) -> 
     await report_rule(site, "orders", "sync-timeout")
 
     assert max(entry["updated"] for entry in await read_feed(site)) > first["updated"]
+
+
+async def test_list_of_past_maintenance_says_where_it_ends(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (status_content, status_maintenance):
+        monkeypatch.setattr(module, "MAX_FINISHED", 2)
+
+    for is_full in (False, True):
+        await end(site, await plan(site))
+        assert ("Earlier maintenance" in await read_section(site, "past")) is is_full

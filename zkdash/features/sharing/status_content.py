@@ -12,6 +12,7 @@ from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.public_incidents import PublicIncident, read_public_incidents
 from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES, DayRun, DayState, build_day_runs, find_first_day
 from zkdash.features.sharing.status_maintenance import (
+    MAX_FINISHED,
     MaintenanceState,
     PublicMaintenance,
     choose_listed,
@@ -166,6 +167,10 @@ class StatusPage:
     def past_maintenance(self) -> list[PublicMaintenance]:
         past = [each for each in self.maintenance if each.last_finished]
         return sorted(past, key=lambda each: each.last_finished or each.period, reverse=True)
+
+    @property
+    def may_omit_maintenance(self) -> bool:
+        return sum(each.is_over for each in self.maintenance) >= MAX_FINISHED
 
     def was_overrun(self, maintenance: PublicMaintenance) -> bool:
         """Return whether an outage lasted beyond the end of a maintenance, which therefore wasn't "completed"."""

@@ -94,7 +94,7 @@ def test_recipient_that_gets_no_mail_is_a_warning(tmp_path: Path, option: str) -
     configured = Configured(tmp_path)
     configured.file(f"mailto://mail.example.com?from=zk@example.com&{option}=ops@example.com,ops@example", "url")
     (warning,) = configured("[alert:a]\nurl_file = url").warnings
-    assert f"an address in {option}= is invalid" in warning
+    assert f"a recipient in {option}= is no mail address" in warning
 
 
 async def test_a_mail_that_is_refused_is_an_error_with_the_reason(mailbox: tuple[Mailbox, int]) -> None:

@@ -114,7 +114,7 @@ def test_command_prints_the_warnings_of_the_configuration(tmp_path, capsys):
     file = Configured(tmp_path).file(f"[alert:a]\nurl = {url}")
     program.main(["alerts", "test", "a", "-c", str(file)])
     (warning,) = capsys.readouterr().err.splitlines()
-    assert "[alert:a] url = (hidden): an address in to= is invalid" in warning
+    assert "[alert:a] url = (hidden): a recipient in to= is no mail address" in warning
 
 
 @pytest.mark.parametrize("url", [MAIL, "http://127.0.0.1:{port}/hook"])

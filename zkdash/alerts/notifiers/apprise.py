@@ -226,7 +226,9 @@ def _advise_on_mail_url(url: str) -> str:
     if not service.smtp_host:
         return f"no mail can be sent, because no mail server is recognised: check the host, and {_ENCODE_CREDENTIALS}"
     if name := find_option_with_ignored_recipient(url, service):
-        return f"an address in {name}= is invalid and gets no mail: write {name}=ops@example.com,dev@example.com"
+        return (
+            f"a recipient in {name}= is no mail address, and gets no mail: write {name}=ops@example.com,dev@example.com"
+        )
     return ""
 
 

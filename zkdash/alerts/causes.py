@@ -15,6 +15,7 @@ from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULE
 from zkdash.common.events import Severity
 from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.rules.catalog import incident_types, is_about_data
+from zkdash.store.periods import FOREVER
 
 JOIN_WINDOW_MS = 60_000
 """How long after a group's last incident a new one, such as a restart, still joins the group."""
@@ -95,7 +96,15 @@ def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: Clust
 
 def may_share_note(source: Incident, target: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether all who may read a note on the target may read it on the source, which has the same cause."""
-    return set(cluster_lookup.affected_clusters(target)).issuperset(cluster_lookup.affected_clusters(source))
+    return _list_ever_affected(target, cluster_lookup) >= _list_ever_affected(source, cluster_lookup)
+
+
+def _list_ever_affected(incident: Incident, cluster_lookup: ClusterLookup) -> set[str]:
+    """A note may be about a cluster that has left the servers since the open incident began."""
+    if not incident.is_shared:
+        return {incident.cluster}
+    past = cluster_lookup.log().list_neighbours(incident.cluster, incident.opened_at, FOREVER)
+    return {*past, *cluster_lookup.affected_clusters(incident)}
 
 
 def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], cluster_lookup: ClusterLookup) -> Incident:

@@ -96,6 +96,22 @@ async def test_reader_of_solr_keeps_the_alert_but_sees_nothing_of_the_neighbour(
         assert not re.search(SECRETS, await read(site, ("solr",), url)), url
 
 
+async def test_note_is_not_inherited_by_an_alert_that_begins_after_the_removal(tmp_path):
+    async with running_site(tmp_path, "zqkafka", "solr") as site:
+        site.platform.clusters.paths = ["zqkafka", "solr"]
+        await site.settled()
+        await report_rule(site, "solr", "no-leader")
+        await site.platform.alerts.actions.acknowledge(1, "kim", "zq is on it")
+        site.remove("zqkafka")
+        await site.settled()
+        await report_rule(site, "solr", "sync-timeout")
+
+        site.platform.access = Door(site.platform.access)
+        alerts = json.loads(await read(site, ("solr",), "/api/v1/incidents"))["incidents"]
+        assert [(alert["acknowledged_by"], alert["acknowledged_note"] or "") for alert in alerts] == [("kim", "")] * 2
+        assert "zq is on it" in await read(site, ("*",), "/api/v1/incidents/1")
+
+
 async def test_note_on_a_shared_alert_is_not_copied_to_one_of_solr_alone(tmp_path):
     async with running_site(tmp_path, "zqkafka", "solr") as site:
         site.platform.clusters.paths = ["zqkafka", "solr"]

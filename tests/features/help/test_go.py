@@ -277,3 +277,18 @@ async def test_text_can_be_searched_in_the_data_of_znodes(site: Site) -> None:
 async def test_one_entry_leads_to_all_kinds_of_views(site: Site, typed: str) -> None:
     links = Page(await site.text(f"/go?q={typed}", headers=OF_THE_BOX)).links
     assert [link for link in links if link in ("/shares", "/views")] == ["/shares"]
+
+
+async def test_clusters_that_are_left_out_are_counted(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(go, "_complete_path", AsyncMock(return_value=[]))
+    assert "for this path" not in await own_site.text("/go?q=/zqabsent")
+    assert "Showing the first" not in await own_site.text("/go?switch=/clusters/prod")
+
+    monkeypatch.setattr(go, "MAX_SEARCHED_CLUSTERS", 1)
+    monkeypatch.setattr(go, "MAX_SWITCHER_CLUSTERS", 1)
+    assert "Only 1 of 2 clusters were searched for this path." in await own_site.text("/go?q=/zqabsent")
+    assert "for this path" not in await own_site.text("/go?q=prod:/zqabsent")
+    assert "Showing the first 1." in await own_site.text("/go?switch=/clusters/prod")
+
+    own_site["prod"].drop()
+    assert "Not searched for this path: 1 disconnected cluster." in await own_site.text("/go?q=/zqabsent")

@@ -204,6 +204,14 @@ async def test_outages_beyond_the_limit_are_still_counted(site: Site, monkeypatc
     assert "4 clusters with no outages" in page
 
 
+async def test_lanes_say_if_not_all_alerts_are_marked(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.timeline.views.MAX_MARKED_INCIDENTS", 2)
+    await lose(site, "a-us")
+    assert "Only the latest alerts are marked" not in await site.text("/timeline")
+    await lose(site, "b-us")
+    assert "Only the latest alerts are marked" in await site.text("/timeline?range=1h")
+
+
 async def test_incomplete_records_give_no_all_clear(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(OutageLog, "is_incomplete", True)
     for path in ("/timeline", "/clusters/a-us/availability"):

@@ -22,6 +22,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.common.priority import in_slices
 from zkdash.common.tags import format_tags
+from zkdash.common.words import count
 from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
@@ -86,8 +87,11 @@ async def show_results(request: web.Request) -> web.Response:
         hits_by_kind = {
             "Clusters": await select_best_hits(typed_text, same_page_in_each_cluster, MAX_SWITCHER_CLUSTERS)
         }
+        is_cut_off = len(hits_by_kind["Clusters"]) == MAX_SWITCHER_CLUSTERS < len(visible_clusters)
+        note = f"Showing the first {MAX_SWITCHER_CLUSTERS}. Type a name to find other clusters." if is_cut_off else ""
     else:
         hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text)
+        note = _describe_unsearched_clusters(visible_clusters, current_cluster, typed_text)
     hits_by_kind = {title: hits for title, hits in hits_by_kind.items() if hits}
 
     is_update_of_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
@@ -98,6 +102,7 @@ async def show_results(request: web.Request) -> web.Response:
         came_from=current_cluster.name if current_cluster else "",
         switch_from=switch_from_url,
         hits_by_kind=hits_by_kind,
+        note=note,
         hit_count=sum(map(len, hits_by_kind.values())),
     )
 
@@ -238,18 +243,44 @@ async def _find_znodes(
         view.count_cluster_read(request)
     typed_cluster, path = cluster_and_path
 
-    if typed_cluster:
-        clusters = _match_clusters(typed_cluster, visible_clusters)
-    elif current_cluster:
-        clusters = [current_cluster]
-    else:
-        clusters = visible_clusters
+    clusters = _choose_clusters_for_path(typed_cluster, visible_clusters, current_cluster)
 
     connected_clusters = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED][
         :MAX_SEARCHED_CLUSTERS
     ]
     hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected_clusters))
     return tuple(chain.from_iterable(hits_per_cluster))[: 2 * MAX_HITS_PER_KIND]
+
+
+def _choose_clusters_for_path(
+    typed_cluster: str, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None
+) -> list[ClusterReader]:
+    if typed_cluster:
+        return _match_clusters(typed_cluster, visible_clusters)
+    return [current_cluster] if current_cluster else visible_clusters
+
+
+def _describe_unsearched_clusters(
+    visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
+) -> str:
+    """Return a note if `_find_znodes` leaves out clusters; otherwise ""."""
+    cluster_and_path = parse_typed_path(typed_text)
+    if cluster_and_path is None:
+        return ""
+    typed_cluster, _ = cluster_and_path
+    clusters = _choose_clusters_for_path(typed_cluster, visible_clusters, current_cluster)
+    if not clusters or not urls.may_open(urls.url_for_znode(clusters[0].name)):
+        return ""
+
+    connected_count = sum(cluster.status.state is State.CONNECTED for cluster in clusters)
+    if connected_count > MAX_SEARCHED_CLUSTERS:
+        return (
+            f"Only {MAX_SEARCHED_CLUSTERS} of {len(clusters):,} clusters were searched for this path. "
+            "To choose one, start with its name."
+        )
+    if connected_count < len(clusters):
+        return f"Not searched for this path: {count(len(clusters) - connected_count, 'disconnected cluster')}."
+    return ""
 
 
 def _match_clusters(typed_text: str, visible_clusters: Iterable[ClusterReader]) -> list[ClusterReader]:

@@ -88,6 +88,7 @@ class TimelineView:
     happenings: Happenings = field(default_factory=Happenings)
     rows: Mapping[int, Markup] = field(default_factory=dict)
     has_older_events: bool = False
+    may_have_more_incidents: bool = False
     error: str = ""
     read_at: int = 0
 
@@ -214,6 +215,7 @@ class TimelineViews(SitePart):
             permissions=permissions,
             segments=segments,
             incidents=group_by_cluster(incident for incident in incidents if incident.began_at <= until),
+            may_have_more_incidents=len(incidents) == MAX_MARKED_INCIDENTS,
             maintenance=await visible.outages.read_maintenance(list(segments), since, until + VIEW_MAX_AGE_MS),
             period=await read_outages_of_period(visible, list(segments), since, until),
             read_at=now,

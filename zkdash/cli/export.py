@@ -8,6 +8,7 @@ import argparse
 import asyncio
 import contextlib
 import logging
+import re
 import sys
 from collections.abc import AsyncGenerator, Iterator
 from pathlib import Path
@@ -36,6 +37,9 @@ from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.znodes.walk import TreeWalk
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.service import temporary_container
+
+FORMATS_BY_SUFFIX = {".json": "json", ".yaml": "yaml", ".yml": "yaml", ".zip": "zip"}
+_SERVERS_AS_SUBTREE = re.compile(r"(?:(?P<name>[\w.-]+)=)?(?P<servers>[^/=]+:\d+)(?P<path>/.*)?")
 
 
 def parser() -> Parser:
@@ -76,12 +80,16 @@ def run(options: argparse.Namespace) -> int:
 
     cluster_name, _, path_text = options.subtree.partition(":")
     present_names = {name: cluster.name for cluster in config.clusters for name in cluster.former_names}
-    cluster = find_by_name(config.clusters, present_names.get(cluster_name, cluster_name), "cluster")
+    try:
+        cluster = find_by_name(config.clusters, present_names.get(cluster_name, cluster_name), "cluster")
+    except StartError as error:
+        raise StartError(_advise_on_subtree(options.subtree) or f"{error}") from None
     try:
         path = paths.from_text(path_text or "/")
     except InvalidPath as error:
         raise StartError(f"{error}") from None
 
+    _warn_of_misleading_name(options.output, options.format)
     if options.at:
         export_options = ExportOptions(cluster.name, path, options.format, stat=False, acl=False)
         asyncio.run(_export_recorded_tree(config, export_options, _parse_time(options.at), options.output))
@@ -100,6 +108,27 @@ def run(options: argparse.Namespace) -> int:
     except (ClusterUnavailable, InvalidPath) as error:
         raise StartError(f"{error}") from None
     return 0
+
+
+def _advise_on_subtree(text: str) -> str:
+    """Return the right arguments for a connection string or a path in place of NAME[:PATH]; "" for anything else."""
+    if given := _SERVERS_AS_SUBTREE.fullmatch(text):
+        name = given["name"] or "prod"
+        arguments = f"{name}:{given['path'] or '/'} {name}={given['servers']}"
+        return f"name the cluster and the path first, and then its servers: zkdash export {arguments}"
+
+    name, slash, path = text.partition("/")
+    if slash and ":" not in name:
+        return f"write the cluster's name, a colon and the path: zkdash export {name or 'NAME'}:/{path}"
+    return ""
+
+
+def _warn_of_misleading_name(output: str, file_format: str) -> None:
+    expected = FORMATS_BY_SUFFIX.get(Path(output).suffix.lower(), file_format)
+    if expected != file_format:
+        sys.stderr.write(
+            f"zkdash: warning: {output} will contain {file_format}; for {expected}, use --format {expected}\n"
+        )
 
 
 def _parse_time(text: str) -> int:
@@ -159,7 +188,7 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
 
     replacements = Replacements()
     await _write_chunks(export_known(znodes, export_options, parents_with_unrecorded_children, replacements), output)
-    sys.stderr.write(f"zkdash: {len(znodes):,} znodes of {export_options.cluster}{deletion_hint}\n")
+    sys.stderr.write(f"zkdash: {count(len(znodes), 'znode')} of {export_options.cluster}{deletion_hint}\n")
     if parents_with_unrecorded_children:
         sys.stderr.write(f"zkdash: INCOMPLETE: {describe_unrecorded_children(parents_with_unrecorded_children)}\n")
     if without_data := count_without_data(znodes):
@@ -208,7 +237,7 @@ def _describe_progress(walk: TreeWalk) -> str:
 
 
 def _print_summary(export_options: ExportOptions, walk: TreeWalk) -> None:
-    parts = [f"{walk.seen:,} znodes of {export_options.cluster}"]
+    parts = [f"{count(walk.seen, 'znode')} of {export_options.cluster}"]
     if walk.denied:
         parts.append(f"{walk.denied:,} skipped (no read permission)")
     if walk.too_large:

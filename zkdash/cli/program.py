@@ -28,6 +28,8 @@ T = TypeVar("T", "AlertConfig", "ClusterConfig")
 
 _MAX_PARSED_DIGITS = 10
 """Enough to see that a number is too large, without converting thousands of digits."""
+ZKCLI_READS = ("ls", "ls2", "get", "stat", "getAcl")
+EXPORT_EXAMPLE = "zkdash export prod:/brokers prod=zk1:2181"
 EXIT_FAILED = 1
 EXIT_MISUSED = 2
 EXIT_INTERRUPTED = 130
@@ -125,10 +127,16 @@ def check_cluster_argument(text: str) -> str:
     commands = (*COMMANDS, "--help", "--version")
     if text in commands:
         raise argparse.ArgumentTypeError(f"the command must be the first argument, as in: zkdash {text}")
+    if text in ZKCLI_READS:
+        raise argparse.ArgumentTypeError(f"{text} is a command of zkCli.sh; to print znodes, run: {EXPORT_EXAMPLE}")
     if similar := difflib.get_close_matches(text, commands, n=1):
         raise argparse.ArgumentTypeError(f"unknown command {text}; did you mean {similar[0]}?")
     if Path(text).is_file():
         raise argparse.ArgumentTypeError(f"use -c for a configuration file: zkdash -c {text}")
+    if text.startswith("/"):
+        raise argparse.ArgumentTypeError(
+            f"{text} is neither a file nor NAME=SERVERS; a znode's path follows its cluster, as in: {EXPORT_EXAMPLE}"
+        )
     if text.replace("-", "").isalpha():  # it may be a host name, but few of those are just a word
         raise argparse.ArgumentTypeError(
             f"unknown command {text}; the commands are {', '.join(COMMANDS)}. "

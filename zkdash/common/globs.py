@@ -9,6 +9,8 @@ from fnmatch import fnmatchcase
 
 import re2
 
+from zkdash.common.regex_slips import looks_like_regex
+
 _MAX_LISTED_NAMES = 20
 _SET_OR_CHARACTER = re.compile(r"\[(?:![\s\S]|[^!])[^\]]*\]|[\s\S]")
 
@@ -38,6 +40,8 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
         if pattern == "*" or any(fnmatchcase(name, pattern) for name in names):
             continue
 
+        if looks_like_regex(pattern) and not pattern.startswith(("!", "-")):
+            return f"{pattern} matches no {kind}: patterns aren't regular expressions; write * for any text"
         if kind == "cluster" and (negation := re.fullmatch(r"[!^-](.*)|not|except", pattern)):
             name = negation[1] or "NAME"
             return f"{pattern} isn't a valid exclusion: write cluster!={name}, or cluster=PATTERN, cluster!={name}"

@@ -22,7 +22,7 @@ from zkdash.common.selectors import ClusterSelector, get_selector, parse_selecto
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import released, values
 from zkdash.config.cleaning import Form
-from zkdash.config.grammar import Item
+from zkdash.config.grammar import Item, write_item
 from zkdash.config.ini import Document
 from zkdash.config.lists import LegacyItems, find_legacy_items, read_deny_or_mask_list, warn_of_unclear_grant
 from zkdash.config.options import SectionReader, combined, option, options_of, path
@@ -329,8 +329,9 @@ def _warn_of_grant_without_effect(
         document.warning(section, "clusters", advice)
     if grant.groups and config.oidc is not None and not config.oidc.groups_claim:
         document.warning(section, "groups", "nobody is in these groups: set [access] groups_claim, which is empty")
-    if config.sign_in != "basic":
-        return  # only the users file lists all users and groups
+    if config.sign_in != "basic":  # only the users file lists all users and groups
+        _warn_of_names_that_nobody_has(document, grant, config)
+        return
 
     users = [config.normalize(user.name) for user in config.users]
     if advice := unmatched(map(config.normalize, grant.users), users, "user"):
@@ -338,6 +339,22 @@ def _warn_of_grant_without_effect(
 
     if advice := unmatched(map(config.normalize, grant.groups), _list_groups(config), "group"):
         document.warning(section, "groups", advice)
+
+
+def _warn_of_names_that_nobody_has(document: Document, grant: GrantConfig, config: AccessConfig) -> None:
+    section = GRANT_PREFIX + grant.name
+    for key, patterns in (("users", grant.users), ("groups", grant.groups)):
+        for pattern in patterns:
+            if pattern.startswith(("^", ".*", ".+")):  # ops.* may well be meant as it's read
+                advice = f"{pattern} isn't read as a regular expression: write * for any text"
+                document.warning(section, key, advice)
+
+    if config.sign_in == "proxy" and grant.role != "none":
+        for group in grant.groups:
+            if "," in group:
+                first_part = write_item(group.partition(",")[0])
+                advice = f"nobody is in {group}, because the proxy's header is split at commas: write {first_part}"
+                document.warning(section, "groups", advice)
 
 
 def _list_groups(config: AccessConfig) -> list[str]:

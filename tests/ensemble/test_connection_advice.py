@@ -151,3 +151,19 @@ async def test_card_has_the_reason_of_the_session_and_the_table_that_of_the_prob
         page = await site.text("/clusters/a")
         assert find_card(page, "a").count(signal.reason) == 1
         assert page.partition('id="servers"')[2].partition("</table>")[0].count(probe_reason) == 1
+
+
+@pytest.mark.parametrize(
+    ("ports", "diagnosis", "is_questioned"),
+    [
+        ((2888, 2888), Diagnosis.REFUSED, True),
+        ((3888, 3888), Diagnosis.NOT_SERVING, True),
+        ((3888, 3888), Diagnosis.ACCESS_DENIED, False),
+        ((2887, 2888), Diagnosis.NOT_SERVING, False),
+    ],
+)
+def test_ports_between_the_servers_are_questioned(
+    ports: tuple[int, int], diagnosis: Diagnosis, is_questioned: bool
+) -> None:
+    cluster = ClusterConfig("c", (("zk1", ports[0]), ("zk2", ports[1])))
+    assert ("between the servers" in advise_on_connecting(cluster, diagnosis).text) is is_questioned

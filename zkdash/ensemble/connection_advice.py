@@ -45,6 +45,13 @@ CHECK_PATH = FirstStep(
     "Check the cluster's path option.", why="zkdash never creates the configured path.", help_path=CONNECTING_HELP
 )
 _NOTHING_ANSWERS = (None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE)
+_QUORUM_PORTS = (2888, 3888)
+_DIAGNOSES_AT_QUORUM_PORTS = (*_NOTHING_ANSWERS, Diagnosis.NOT_SERVING, Diagnosis.CLOSES_CONNECTIONS)
+_USE_CLIENT_PORT = FirstStep(
+    "Check the port. ZooKeeper's client port is usually 2181.",
+    why="Ports 2888 and 3888 are usually for traffic between the servers.",
+    help_path=CONNECTING_HELP,
+)
 
 
 def find_connection_step(cluster: ClusterFacts, ensemble: EnsembleStatus | None) -> FirstStep | None:
@@ -59,6 +66,8 @@ def find_connection_step(cluster: ClusterFacts, ensemble: EnsembleStatus | None)
 
 
 def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> FirstStep:
+    if diagnosis in _DIAGNOSES_AT_QUORUM_PORTS and all(port in _QUORUM_PORTS for _, port in config.servers):
+        return _USE_CLIENT_PORT
     if diagnosis is Diagnosis.REFUSED and all(is_loopback(host) for host, _ in config.servers) and is_in_container():
         return _LEAVE_CONTAINER
     if diagnosis is Diagnosis.ACCESS_DENIED:

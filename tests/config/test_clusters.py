@@ -236,9 +236,7 @@ def test_a_session_timeout_is_a_duration(configured: Configured, written: str, s
 @pytest.mark.parametrize("written", ["", "999ms", "61m", "-1", "nan", "inf", "1e999", "ten"])
 def test_a_session_timeout_has_bounds(configured: Configured, written: str) -> None:
     line = configured.error(f"[zookeeper]\nservers = h\nsession_timeout = {written}\n")
-    assert line.endswith(
-        "write a duration from 1s to 1h, such as 10s or 2m; without a unit, it's in seconds"
-    )
+    assert line.endswith("write a duration from 1s to 1h, such as 10s or 2m; without a unit, it's in seconds")
 
 
 @pytest.mark.parametrize(

@@ -112,9 +112,7 @@ def seconds(text: str, low: float, high: float) -> float:
         span = f"from {_format_duration(low)} to {_format_duration(high)}"
         in_span = [example for example in _DURATION_EXAMPLES if low <= _parse_duration_s(example) <= high]
         examples = " or ".join(in_span[:2])
-        raise ValueError(
-            f"write a duration {span}, such as {examples}; without a unit, it's in seconds"
-        )
+        raise ValueError(f"write a duration {span}, such as {examples}; without a unit, it's in seconds")
     return value
 
 

@@ -351,7 +351,7 @@ def _warn_of_names_that_nobody_has(document: Document, grant: GrantConfig, confi
 
     if config.sign_in == "proxy" and grant.role != "none":
         for group in grant.groups:
-            if "," in group:
+            if group.lower().startswith("cn=") and "," in group:
                 first_part = write_item(group.partition(",")[0])
                 advice = f"nobody is in {group}, because the proxy's header is split at commas: write {first_part}"
                 document.warning(section, "groups", advice)

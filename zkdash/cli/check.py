@@ -154,6 +154,15 @@ def _describe_selections(config: Config) -> Iterator[str]:
         if selection.selector.items != ALL or selection.selector.labels or selection.section.startswith(VIEW_PREFIX):
             yield f"[{selection.section}] selects {', '.join(selection.select(config.clusters)) or 'no cluster'}"
 
+    identities = [cluster.identity for cluster in config.clusters]
+    for rule in config.znode_rules:
+        limited = [cluster for cluster in rule.select(identities) if config.access.limits_paths(cluster)]
+        if limited and rule.has_alert_per_znode:
+            yield (
+                f"[rule:{rule.name}] has one alert for all its znodes in {', '.join(limited)}, because a grant limits "
+                "paths. While it's firing, further znodes notify nobody"
+            )
+
 
 def _describe_grant(grant: GrantConfig) -> Iterator[str]:
     if grant.role == "none":

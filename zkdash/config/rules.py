@@ -263,6 +263,11 @@ class ZnodeRuleConfig:
     def selector(self) -> ClusterSelector:
         return get_selector(self.clusters)
 
+    @property
+    def has_alert_per_znode(self) -> bool:
+        """Whether several znodes can match it, and each is judged by itself."""
+        return self.condition.kind not in ("missing", "scarce") and any(sign in self.path for sign in "*?[")
+
     def covers(self, cluster: ClusterIdentity) -> bool:
         return self.selector.matches(cluster, Reading.WIDE)
 

@@ -27,7 +27,14 @@ from zkdash.config.ini import Document
 from zkdash.config.kubernetes import KubernetesConfig
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.options import Option, list_keys, options_of
-from zkdash.config.rules import CLUSTERS_OPTION, ZNODE_RULE, ZnodeRuleConfig, list_section_options, rule_options
+from zkdash.config.rules import (
+    CLUSTERS_OPTION,
+    ZNODE_RULE,
+    ZNODE_RULE_PREFIX,
+    ZnodeRuleConfig,
+    list_section_options,
+    rule_options,
+)
 from zkdash.config.store import ReplicasConfig, StoreConfig
 from zkdash.config.views import ViewConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
@@ -101,7 +108,7 @@ _ADVICE_BY_OTHER_KEY = {
     "web": {
         "ssl|tls|https": "write ssl after the address: listen = 0.0.0.0:2180 ssl",
         "host|port|bind|address": "write the address and the port like this: listen = 127.0.0.1:2180",
-        "context_?path|prefix|rootdir": "write the path like this: base_path = /zkdash",
+        "context_?path|prefix": "write the path like this: base_path = /zkdash",
         "user|username|password": _ADVICE_ON_SIGN_IN,
     },
     "access": {
@@ -209,7 +216,7 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
 
         if not document.has("kubernetes", "labels"):
             _split_and_check_labels(document, section, labels)
-        for key, message in _find_unmatched_names(settings, cluster_names):
+        for key, message in _find_unmatched_names(document, settings, cluster_names):
             if kind == "alert:NAME":
                 document.error(section, key, message)
             else:
@@ -225,7 +232,9 @@ def _list_cluster_labels(document: Document) -> list[str]:
     return labels
 
 
-def _find_unmatched_names(settings: Mapping[str, str | None], clusters: list[str]) -> Iterator[tuple[str, str]]:
+def _find_unmatched_names(
+    document: Document, settings: Mapping[str, str | None], clusters: list[str]
+) -> Iterator[tuple[str, str]]:
     """Yield the key and a message for each pattern in a section that matches no cluster or rule."""
     rules = [*rule_options(), *alerts.STATE_RULES, ZNODE_RULE]
 
@@ -235,14 +244,22 @@ def _find_unmatched_names(settings: Mapping[str, str | None], clusters: list[str
             yield "clusters", message
 
     for pattern in values.words(settings.get("rules") or ""):
-        if message := unmatched([pattern], rules, "rule"):
+        if message := _advise_on_rule_pattern(document, pattern, rules):
             yield "rules", message
 
     for pattern in values.words(settings.get("on") or ""):
         if not pattern.islower():
             continue  # the option's parser checks LOST and the like
-        if message := unmatched([pattern], [*rules, *alerts.NON_RULE_TRIGGERS], "rule"):
+        if message := _advise_on_rule_pattern(document, pattern, [*rules, *alerts.NON_RULE_TRIGGERS]):
             yield "on", message
+
+
+def _advise_on_rule_pattern(document: Document, pattern: str, rules: list[str]) -> str:
+    """Return what to write in place of a pattern that matches no rule; "" if it matches one."""
+    message = unmatched([pattern], rules, "rule")
+    if message and ZNODE_RULE_PREFIX + pattern in document.values:
+        return f"{pattern} matches no rule: write {ZNODE_RULE}, which stands for every [rule:NAME]"
+    return message
 
 
 def _split_and_check_labels(document: Document, section: str, labels: list[str]) -> None:

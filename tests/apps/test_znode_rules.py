@@ -244,7 +244,7 @@ async def test_deletion_is_recognised_although_some_znodes_were_not_read() -> No
 
 def test_preview_counts_all_znodes_and_begins_with_those_that_would_fire() -> None:
     preview = build_rule_preview(PROVIDERS, registry([140]), NOW)
-    assert (preview.firing_count, preview.match_count, len(preview.evaluations)) == (1, 150, 100)
+    assert (preview.firing_count, preview.match_count, len(preview.evaluations)) == (1, 150, 20)
     assert next(iter(preview.evaluations)) == providers(140)
 
 

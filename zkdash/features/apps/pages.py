@@ -22,6 +22,7 @@ from zkdash.common.moments import is_moment
 from zkdash.config import values
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
+from zkdash.ensemble.notifications import may_send_names
 from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import SERVER_QUERIES, ZKDASH
@@ -40,7 +41,7 @@ from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 MAX_AGE_S = 5.0
 """The maximum age of the data when a page is opened. Older data is read again, and shown with its age meanwhile."""
 LIVE_UPDATE_MAX_AGE_S = 60.0
-MAX_PREVIEWED_ZNODES = 100
+MAX_PREVIEWED_ZNODES = 20
 EXAMPLE_CONDITIONS = (
     "missing",
     "exists",
@@ -260,6 +261,7 @@ async def preview_rule(request: web.Request) -> web.Response:
         form={"typed": form_values, "problems": errors},
         examples=EXAMPLE_CONDITIONS,
         preview=preview,
+        has_one_alert=not may_send_names(request.app[ZKDASH].config.access, [cluster.name]),
         config_section="" if rule is None else _format_config_section(cluster.name, form_values),
     )
 

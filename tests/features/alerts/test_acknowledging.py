@@ -152,3 +152,12 @@ async def test_acknowledging_a_server_does_not_cover_the_outage_and_undo_keeps_i
     assert await list_acknowledged_ids(site) == [1, 2]
     await site.client.post("/acknowledge", data={"clusters": "a", "by": "ada", "undo": "1"}, headers=OURS)
     assert await list_acknowledged_ids(site) == [1]
+
+
+async def test_row_of_a_znode_rule_names_the_znode_that_is_unacknowledged(site):
+    await report(site, rule("a", "znode", subject="gone /services/old"))
+    await click_acknowledge(site, await site.text("/alerts"))
+    await report(site, rule("a", "znode", subject="gone /services/new"))
+
+    text = Page(await site.text("/alerts")).text
+    assert text.index("/services/new") < text.index("1 related alert") < text.index("/services/old")

@@ -21,6 +21,7 @@ from zkdash.common.events import Severity
 from zkdash.common.filter_text import quote_words
 from zkdash.common.priority import in_slices
 from zkdash.common.words import listed
+from zkdash.config.rules import ZNODE_RULE
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_failing_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
@@ -365,6 +366,8 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
 def _choose_head(group: IncidentGroup) -> Incident:
     """Return the most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
     first = group.first
+    if first.rule == ZNODE_RULE and first.is_open:  # the row says "Unacknowledged" if any znode is
+        return next((each for each in group.unacknowledged_incidents if each.rule == ZNODE_RULE), first)
     if first.rule not in CLUSTER_IS_GONE:
         return first
     causes = (each for each in group.incidents if each.rule == NO_LEADER and each.is_open == first.is_open)

@@ -21,7 +21,8 @@ from zkdash.web.core.visibility import Visible
 
 _MAX_EXTRA_ALERTS = 50
 """How much longer a page may get to include all alerts of its outages."""
-_MAX_ACTIVE_ALERTS = 100
+_MAX_ACTIVE_ALERTS = 150
+"""More than one znode rule can have."""
 _MAX_RESOLVED_ALERTS = 20
 
 

@@ -23,6 +23,7 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Permissions
 from zkdash.features.help import go, pages
 from zkdash.features.help.go import Hit, parse_typed_address, parse_typed_path, select_best_hits
+from zkdash.features.recorder.restore import EMPTY_STAT
 from zkdash.features.sessions import queries as session_queries
 from zkdash.features.sessions.service import SessionService
 from zkdash.web.core import menus
@@ -292,3 +293,11 @@ async def test_clusters_that_are_left_out_are_counted(own_site: Site, monkeypatc
 
     own_site["prod"].drop()
     assert "Not searched for this path: 1 disconnected cluster." in await own_site.text("/go?q=/zqabsent")
+
+
+async def test_suggested_znodes_are_counted_if_there_are_more(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        own_site["prod"], "children", AsyncMock(return_value=([f"s{n:02}" for n in range(12)], EMPTY_STAT))
+    )
+    assert "prod · 8 of 12" in await own_site.text("/go?q=prod:/s")
+    assert " of 2" not in await own_site.text("/go?q=prod:/s1")

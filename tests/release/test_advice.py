@@ -7,6 +7,8 @@ import shlex
 import socket
 import sys
 from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import module_from_spec
 from unittest.mock import AsyncMock
 from urllib.parse import parse_qs
 
@@ -135,7 +137,9 @@ def list_readings(passage, rest):
     return tuple(" ".join(words[:count]).rstrip(".,;:)") for count in range(1, len(words) + 1))
 
 
-def test_every_line_in_a_sentence_is_accepted(configured):
+def test_every_line_in_a_sentence_is_accepted(configured, monkeypatch):
+    monkeypatch.setitem(sys.modules, "kerberos", module_from_spec(ModuleSpec("kerberos", None)))  # an extra
+
     files_by_line = {}
     for passage, match in find_all(rf"(?:{SECTION} )?(?<![\w.-])(?P<key>\w+) = (?=(?P<rest>.+))"):
         is_option = match["key"] in KEYS and not passage.text.startswith(NO_ADVICE, match.start("key"))

@@ -299,5 +299,5 @@ async def test_suggested_znodes_are_counted_if_there_are_more(own_site: Site, mo
     monkeypatch.setattr(
         own_site["prod"], "children", AsyncMock(return_value=([f"s{n:02}" for n in range(12)], EMPTY_STAT))
     )
-    assert "prod · 8 of 12" in await own_site.text("/go?q=prod:/s")
-    assert " of 2" not in await own_site.text("/go?q=prod:/s1")
+    assert (await own_site.text("/go?q=prod:/s")).count("prod · 4 more") == 1
+    assert "prod · " not in await own_site.text("/go?q=prod:/s1")

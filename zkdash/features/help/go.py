@@ -315,13 +315,13 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed_tex
     completed_paths = [paths.join(path, name) for name in exact_match_first]
     if not prefix:
         completed_paths.insert(0, path)
-    note = cluster.label
-    if children_page.next is not None:
-        note += f" · {len(children_page.names)} of {children_page.matching:,}"
-    return [
-        Hit(escape_invisible(child), urls.url_for_znode(cluster.name, child), note, is_monospace=True)
+    hits = [
+        Hit(escape_invisible(child), urls.url_for_znode(cluster.name, child), cluster.label, is_monospace=True)
         for child in completed_paths
     ]
+    if unlisted_count := children_page.matching - children_page.end:
+        hits[-1] = replace(hits[-1], note=f"{cluster.label} · {unlisted_count:,} more")
+    return hits
 
 
 async def _find_clients(

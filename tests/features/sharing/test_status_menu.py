@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.fakes.access import someone
-from tests.support.website.people import Door, person
+from tests.support.website.people import Door, grant, may, person
 from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import Permissions, Role
 from zkdash.config.web import SharingConfig, StatusConfig
@@ -76,7 +76,7 @@ def test_page_without_any_of_the_users_clusters_is_not_offered() -> None:
 @pytest.mark.parametrize(("role", "is_offered"), [(Role.OPERATOR, False), (Role.ADMIN, True)])
 async def test_go_to_offers_to_add_a_cluster_only_to_those_who_may(site, monkeypatch, role, is_offered) -> None:
     monkeypatch.setattr(site.platform, "access", Door(site.platform.access))
-    site.platform.access.person = person(role, ("*",))
+    site.platform.access.person = may(grant(role))
     hits = await site.text("/go?q=add+a+cluster", headers={"HX-Request": "true"})
 
     assert ('href="/add-cluster"' in hits) == is_offered

@@ -332,14 +332,16 @@ async def test_view_works_below_a_base_path(tmp_path):
 
 
 async def test_signed_in_viewers_are_not_offered_what_they_cannot_use(site, ada):
-    change_grants(site, GRANTS[1], GrantConfig("brokers", role="viewer", users=("bob",), paths=("/brokers",)))
+    change_grants(site, *GRANTS[:2], GrantConfig("brokers", role="viewer", users=("bob",), paths=("/brokers",)))
     offers = ("/clusters/kafka-eu/clients", "/alerts/silences/new", "/add-cluster")
 
     async def list_offered(session):
         pages = [await read(session, f"/go?q={words}") for words in ("kafka-eu+clients", "new+silence", "add+cluster")]
         return [url for url in offers if f'class="goal" href="{url}"' in "".join(pages)]
 
-    assert await list_offered(ada) == list(offers)
+    async with browser(site, "root") as admin:
+        assert await list_offered(admin) == list(offers)
+    assert await list_offered(ada) == ["/clusters/kafka-eu/clients", "/alerts/silences/new"]
     async with browser(site, "bob") as bob:
         assert await list_offered(bob) == []
         assert "/clusters/kafka-eu/clients" not in find_urls(await read(bob, "/clusters/kafka-eu"))

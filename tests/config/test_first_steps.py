@@ -28,8 +28,8 @@ def configured(tmp_path: Path) -> Configured:
 
 
 def read_page(page: Path) -> str:
-    """Return a page's text, without the indentation of its lists."""
-    return re.sub(r"(?m)^ +", "", page.read_text())
+    """Return a page's text, without the indentation of its lists, and with each command on one line."""
+    return re.sub(r"(?m)^ +", "", page.read_text()).replace("\\\n", "")
 
 
 def follow(folder: Path, lines: str, commands: list[str], monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:

@@ -399,7 +399,7 @@ def test_a_restarted_leader_explains_the_errors_of_its_only_follower() -> None:
         seen = {name: sample(at, name, metrics={"unrecoverable_error_count": at}) for name in NAMES[:2]}
         for one in seen.values():
             counters.add(one)
-    for restarts, true in (({}, True), ({NAMES[0]: 14_000}, None)):
+    for restarts, true in (({}, True), ({NAMES[0]: 14_000}, None), ({NAMES[1]: 14_000}, None)):
         status = replace(view(seen), restarts=restarts)
         assert readings(status, counters, 15_000)["thread-errors", NAMES[1]].is_true is true
 
@@ -422,6 +422,18 @@ def test_rejoining_follower_is_no_election(leading_ms, is_election):
             counters.add(each)
 
     assert bool(readings(view(seen), counters, 15_000)["election", ""].is_true) is is_election
+
+
+@pytest.mark.parametrize(("second_probe_at", "is_election"), [(2_000, False), (15_000, True)])
+def test_only_address_may_be_a_load_balancer_at_first(second_probe_at, is_election):
+    counters = Counters(("looking_count",))
+    for at, count in ((0, 1), (second_probe_at, 2)):
+        seen = {NAMES[0]: sample(at, NAMES[0], looking_count=count)}
+        counters.add(seen[NAMES[0]])
+
+    status = view(seen)
+    status = replace(status, servers=status.servers[:1])
+    assert bool(readings(status, counters, second_probe_at)["election", ""].is_true) is is_election
 
 
 async def test_missing_leader_is_critical_but_unknown_leader_is_not() -> None:

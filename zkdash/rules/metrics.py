@@ -21,9 +21,9 @@ class _RecentLatency(MetricAbove):
 
 class _ThreadErrors(MetricAbove):
     def evaluate_server(self, probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
-        disturbed_servers = {counter.server for counter in probes.elections if counter.growth > 0}
-        disturbed_servers |= {name for name, at in probes.status.restarts.items() if probes.now - at < WINDOW_MS}
-        if disturbed_servers - {server}:
+        have_others_elected = any(counter.growth > 0 and counter.server != server for counter in probes.elections)
+        has_any_restarted = any(probes.now - at < WINDOW_MS for at in probes.status.restarts.values())
+        if have_others_elected or has_any_restarted:
             return UNKNOWN  # a follower that loses its leader reports such an error, too
         return super().evaluate_server(probes, server, settings)
 
@@ -52,7 +52,8 @@ RULES: tuple[Rule[Probes], ...] = (
         name="thread-errors",
         title="thread errors",
         description=(
-            "Unrecoverable errors that killed a server thread in the last 5 minutes. Not evaluated after an election."
+            "Unrecoverable errors that killed a server thread in the last 5 minutes. "
+            "Not evaluated after an election or a restart."
         ),
         severity="warning",
         default="0",

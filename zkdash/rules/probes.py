@@ -16,6 +16,8 @@ from zkdash.rules.rule import Evaluation, Evaluations
 WINDOW_MS = 5 * MINUTE_MS
 _MAX_SAMPLE_AGE_MS = 120_000
 """Older values count as unknown."""
+_TIME_TO_RECOGNISE_BALANCER_MS = 10_000
+"""Until then, the counters of two servers behind one address look like one that has grown."""
 ELECTION_COUNTERS = ("cnt_election_time", "election_time_count", "looking_count", "quit_leading_due_to_disloyal_voter")
 
 
@@ -68,11 +70,12 @@ class Probes:
     def elections(self) -> list[CounterGrowth]:
         """The known growth of all counters of elections."""
         elections = []
-        for server in self.status.servers:
+        for server in self.servers:
             for counter in ELECTION_COUNTERS:
-                growth, observed_ms = self.counters.compute_growth(server.name, counter, WINDOW_MS, self.now)
-                if growth is not None:
-                    elections.append(CounterGrowth(server.name, growth, observed_ms))
+                growth, observed_ms = self.counters.compute_growth(server, counter, WINDOW_MS, self.now)
+                may_be_balancer = len(self.status.servers) == 1 and observed_ms < _TIME_TO_RECOGNISE_BALANCER_MS
+                if growth is not None and not may_be_balancer:
+                    elections.append(CounterGrowth(server, growth, observed_ms))
         return elections
 
 

@@ -161,3 +161,14 @@ async def test_row_of_a_znode_rule_names_the_znode_that_is_unacknowledged(site):
 
     text = Page(await site.text("/alerts")).text
     assert text.index("/services/new") < text.index("1 related alert") < text.index("/services/old")
+
+
+async def test_acknowledged_row_of_a_znode_rule_does_not_name_a_silenced_znode(site):
+    await report(site, rule("a", "znode", subject="gone /services/old"))
+    await click_acknowledge(site, await site.text("/alerts"))
+    matchers = Matchers(clusters=("a",), subjects=("*/new",))
+    await site.platform.alerts.actions.add_silence(SilenceDraft(matchers, "move", "ada", ends_at=now_ms() + 3_600_000))
+    await report(site, rule("a", "znode", subject="gone /services/new"))
+
+    text = Page(await site.text("/alerts")).text
+    assert text.index("/services/old") < text.index("1 related alert")

@@ -345,7 +345,8 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         escalation = _find_visible_escalation(alerts, group, data)
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
-    head = first if lost_at_once_text else _choose_head(group)
+    to_acknowledge = list_alerts_to_acknowledge(group, visible.unfiltered)
+    head = first if lost_at_once_text else _choose_head(group, to_acknowledge)
     return IncidentRow(
         group=group,
         head=head,
@@ -354,7 +355,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         notified=None if data is None else _describe_notifications(alerts, group, data),
         escalation=escalation,
         needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible.unfiltered),
-        to_acknowledge=list_alerts_to_acknowledge(group, visible.unfiltered),
+        to_acknowledge=to_acknowledge,
         is_silenced=is_row_silenced,
         silence=silence,
         last_data_at=alerts.find_time_of_last_data(first),
@@ -363,11 +364,11 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
     )
 
 
-def _choose_head(group: IncidentGroup) -> Incident:
+def _choose_head(group: IncidentGroup, to_acknowledge: Sequence[Incident]) -> Incident:
     """Return the most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
     first = group.first
     if first.rule == ZNODE_RULE and first.is_open:  # the row says "Unacknowledged" if any znode is
-        return next((each for each in group.unacknowledged_incidents if each.rule == ZNODE_RULE), first)
+        return next((each for each in to_acknowledge if each.rule == ZNODE_RULE), first)
     if first.rule not in CLUSTER_IS_GONE:
         return first
     causes = (each for each in group.incidents if each.rule == NO_LEADER and each.is_open == first.is_open)

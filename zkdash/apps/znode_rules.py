@@ -7,6 +7,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from glob import has_magic
 from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
@@ -41,7 +42,6 @@ RECENT_CHANGE_MS = 5 * MINUTE_MS
 """How long the condition "changed" stays true after a znode has changed."""
 _MAX_NAMED_ZNODES = 3
 RULE_APPLICATION_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
-_CONDITIONS_ON_MATCH_COUNT = ("missing", "scarce")
 ZNODE_GONE_REASON = "The znode no longer exists"
 
 
@@ -54,16 +54,12 @@ def to_subtree(path: str) -> Subtree:
     """Return the znodes to read for a rule's path, whose components may be patterns."""
     names = path.strip("/").split("/")
     root_names = _take_until_pattern(names[:-1])
-    names_below = ["*" if _is_pattern(name) else name for name in names[len(root_names) :]]
+    names_below = ["*" if has_magic(name) else name for name in names[len(root_names) :]]
     return Subtree(path="/" + "/".join(root_names), read_patterns=("/".join(names_below),))
 
 
 def _take_until_pattern(names: Iterable[str]) -> list[str]:
-    return list(takewhile(lambda name: not _is_pattern(name), names))
-
-
-def _is_pattern(name: str) -> bool:
-    return any(character in name for character in "*?[")
+    return list(takewhile(lambda name: not has_magic(name), names))
 
 
 def check_znodes(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, bool | None]:
@@ -71,14 +67,14 @@ def check_znodes(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[st
 
     There is a result for each matching znode, or a single one for "missing" and "scarce".
     """
-    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+    if rule.condition.counts_matches:
         return {rule.path: _check_match_count(rule, snapshot).is_true}
     return {path: _is_true(rule.condition, snapshot.znodes[path], now) for path in _list_matches(rule, snapshot)}
 
 
 def evaluate_path(rule: ZnodeRuleConfig, snapshot: Snapshot, path: str, now: int) -> Evaluation:
     """Return the result for one path with its description, even if the snapshot has no such znode."""
-    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+    if rule.condition.counts_matches:
         return _check_match_count(rule, snapshot)
 
     znode = snapshot.znodes.get(path)
@@ -95,7 +91,7 @@ def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
         return f"zkdash reads only the first {MAX_ZNODES:,} znodes of a rule. Divide it into rules for deeper paths."
 
     unreadable = set(snapshot.listing_errors)
-    if rule.condition.kind not in _CONDITIONS_ON_MATCH_COUNT:
+    if not rule.condition.counts_matches:
         unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
     patterns = rule.path.split("/")
     needed = [path for path in unreadable if all(map(fnmatch.fnmatchcase, path.rstrip("/").split("/"), patterns))]
@@ -128,7 +124,7 @@ def _contains(sorted_names: Sequence[str], name: str) -> bool:
 
 def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
     """Return whether a rule can have an evaluation for this path."""
-    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+    if rule.condition.counts_matches:
         return path == rule.path
     return path == rule.path + OTHER_ZNODES or bool(_filter_paths([path], rule.path))
 
@@ -226,7 +222,7 @@ class _RuleCheck:
 
     def evaluate(self, *, may_name_paths: bool) -> dict[str, Evaluation]:
         """Return the evaluations by the path in their subject."""
-        if self.rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+        if self.rule.condition.counts_matches:
             return {self.rule.path: self._evaluate_path(self.rule.path)}
 
         results = check_znodes(self.rule, self.snapshot, self.now)
@@ -354,7 +350,7 @@ class _ZnodeTracker(RuleTracker[None]):
         """Return the reason with a replacement for people who may not see the znode that it names."""
         rule_name, _, path = change.subject.partition(" ")
         without_path = f"Rule {rule_name} is firing." if change.firing else f"Rule {rule_name} has resolved."
-        if not path or _is_pattern(path):
+        if not path or has_magic(path):
             path = self._find_root_of_rule(cluster, rule_name)
         return Phrase(reason, instead=without_path, path=path)
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
+from glob import has_magic
 
 import re2
 
@@ -94,6 +95,11 @@ class ZnodeCondition:
     kind: str
     limit: float = 0.0
     expression: str = ""
+
+    @property
+    def counts_matches(self) -> bool:
+        """Whether it's about how many znodes match the path, and not about each of them."""
+        return self.kind in ("missing", "scarce")
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +272,7 @@ class ZnodeRuleConfig:
     @property
     def has_alert_per_znode(self) -> bool:
         """Whether several znodes can match it, and each is judged by itself."""
-        return self.condition.kind not in ("missing", "scarce") and any(sign in self.path for sign in "*?[")
+        return has_magic(self.path) and not self.condition.counts_matches
 
     def covers(self, cluster: ClusterIdentity) -> bool:
         return self.selector.matches(cluster, Reading.WIDE)

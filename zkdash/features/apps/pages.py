@@ -22,7 +22,6 @@ from zkdash.common.moments import is_moment
 from zkdash.config import values
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
-from zkdash.ensemble.notifications import may_send_names
 from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import SERVER_QUERIES, ZKDASH
@@ -252,6 +251,7 @@ async def preview_rule(request: web.Request) -> web.Response:
     errors: dict[str, str] = {}
     rule = _parse_rule(cluster.name, form_values, errors) if form_values["when"] else None
     preview = None if rule is None else await _evaluate_now(cluster, rule)
+    limits_paths = request.app[ZKDASH].config.access.limits_paths(cluster.name)
 
     return render(
         request,
@@ -261,7 +261,7 @@ async def preview_rule(request: web.Request) -> web.Response:
         form={"typed": form_values, "problems": errors},
         examples=EXAMPLE_CONDITIONS,
         preview=preview,
-        has_one_alert=not may_send_names(request.app[ZKDASH].config.access, [cluster.name]),
+        has_one_alert=limits_paths and rule is not None and rule.has_alert_per_znode,
         config_section="" if rule is None else _format_config_section(cluster.name, form_values),
     )
 

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from zkdash.common.words import abridge
 from zkdash.config import zoo_cfg
 from zkdash.config.cleaning import DOUBLED_DOLLAR, Form, Forms, advise_on_semicolon_in_selector, clean_value
 from zkdash.config.grammar import remove_doubtful_comments
@@ -525,7 +526,7 @@ def redact(value: str) -> str:
         return HIDDEN  # ClickHouse's credentials were pasted with its servers
     value = re.sub(r"^([\w+.-]+://)?.*@", r"\1***@", value, flags=re.DOTALL)  # user:password@, but not the scheme
     value = printable(value)
-    return value if len(value) <= MAX_SHOWN_CHARS else value[: MAX_SHOWN_CHARS - 1] + "…"
+    return abridge(value, MAX_SHOWN_CHARS)
 
 
 def printable(text: str) -> str:

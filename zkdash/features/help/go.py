@@ -87,7 +87,8 @@ async def show_results(request: web.Request) -> web.Response:
         hits_by_kind = {
             "Clusters": await select_best_hits(typed_text, same_page_in_each_cluster, MAX_SWITCHER_CLUSTERS)
         }
-        is_cut_off = len(hits_by_kind["Clusters"]) == MAX_SWITCHER_CLUSTERS < len(visible_clusters)
+        is_full = len(hits_by_kind["Clusters"]) == MAX_SWITCHER_CLUSTERS
+        is_cut_off = is_full and len(visible_clusters) > MAX_SWITCHER_CLUSTERS
         note = f"Showing the first {MAX_SWITCHER_CLUSTERS}. Type a name to find other clusters." if is_cut_off else ""
     else:
         hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text)

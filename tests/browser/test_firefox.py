@@ -42,7 +42,7 @@ async def test_pages_are_live_in_firefox_even_in_a_hidden_tab(
 
         assert await firefox.evaluate(overview, "document.hidden")
         await asyncio.to_thread(link.refuse)
-        await firefox.wait_for(overview, "document.title === '1 unavailable · zkdash'")
+        await firefox.wait_for(overview, "document.title === '1 unreachable · zkdash'")
         await firefox.wait_for(overview, "document.getElementById('favicon').href.endsWith('=lost')")
         await firefox.wait_for(overview, f"document.querySelector('#cluster-prod[data-state=LOST]') && {IS_LIVE}")
         assert firefox.errors == []

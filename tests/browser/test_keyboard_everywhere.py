@@ -22,8 +22,8 @@ RECORD_LINKS = """window.opened = []; document.addEventListener('click', event =
 def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDashProcess, same_page: Page) -> None:
     """The outage is at the top, in the tab's title and in the first row."""
     same_page.goto(site.url("/"))
-    expect(same_page.locator("#headline")).to_have_text("1 unavailable, 1 healthy")
-    expect(same_page).to_have_title("1 unavailable, 1 healthy · zkdash")
+    expect(same_page.locator("#headline")).to_have_text("1 never connected, 1 healthy")
+    expect(same_page).to_have_title("1 never connected, 1 healthy · zkdash")
     expect(same_page.locator("#failures > article").first).to_contain_text("Never connected")
     keys(same_page, "j")
     expect(same_page.locator("#failure-gone .trouble__clusters a")).to_be_focused()
@@ -42,6 +42,8 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     same_page.keyboard.type("never incident")
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(site.url("/alerts/incidents/1"))
+    tab_to(same_page, " ".join(same_page.locator("#notes > summary").inner_text().split()))
+    same_page.keyboard.press("Enter")
     tab_to(same_page, "Your name")
     same_page.keyboard.type("Ada")
     same_page.keyboard.press("Enter")
@@ -51,7 +53,7 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     tab_to(same_page, "Remove acknowledgement")
     same_page.keyboard.press("Enter")
     expect(same_page.locator("#done")).to_have_text("Acknowledgement removed.")
-    expect(same_page.locator("#acknowledged")).to_have_text("No")
+    expect(same_page.locator("#acknowledged")).to_be_empty()
     keys(same_page, "go")
     expect(same_page).to_have_url(site.url("/"))
 

@@ -88,7 +88,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     assert_faster(time.monotonic() - since, 1.0, "the overview")
     expect(first).to_contain_text("SUSPENDED")
     expect(cluster.get_by_role("main")).to_contain_text("SUSPENDED")
-    expect(page).to_have_title("1 warning · zkdash")
+    expect(page).to_have_title("1 disconnected · zkdash")
     assert_faster(time.monotonic() - since, 1.5, "all pages")
 
     dash.wait_cause("prod", "session-timeout", 5)
@@ -97,9 +97,9 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     assert_faster(time.monotonic() - since, 1.0, "the overview")
     expect(first).to_contain_text("LOST")
     expect(cluster.locator(".sequence")).to_contain_text("Session LOST")
-    expect(page).to_have_title("1 unavailable · zkdash")
+    expect(page).to_have_title("1 unreachable · zkdash")
     assert_faster(time.monotonic() - since, 1.5, "all pages")
-    expect(page.locator("#headline")).to_have_text("1 unavailable")
+    expect(page.locator("#headline")).to_have_text("1 unreachable")
     expect(favicon).not_to_have_attribute("href", str(calm))
     assert dash.get(str(favicon.get_attribute("href"))).status == 200
     expect(timeline.locator("#events > li")).to_have_count(len(dash.events()))
@@ -126,7 +126,7 @@ def test_without_a_websocket_it_says_so_and_polls_even_in_a_hidden_tab(
     page.evaluate("window.neverReloaded = true")
     link.refuse()
     expect(page.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
-    expect(page).to_have_title("1 unavailable · zkdash")
+    expect(page).to_have_title("1 unreachable · zkdash")
     expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
 
     page.evaluate(HIDE)
@@ -160,7 +160,7 @@ def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
         expect(one.locator("#live")).to_have_attribute("data-state", LIVE)
         assert never_reloaded(one)
     expect(overview.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
-    expect(page).to_have_title(re.compile("1 unavailable"))
+    expect(page).to_have_title(re.compile("1 unreachable"))
     expected = [f"event-{event['id']}" for event in reversed(unprobed_site.events())]
     shown = page.locator("#events > li")
     expect(shown).to_have_count(len(expected))
@@ -229,10 +229,10 @@ def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess,
     open_live(page, site, "/")
     wire.rewrite = lambda message: re.sub(r'"age_ms":\d+', '"age_ms":1800000', message)
     expect(page.get_by_text("not live: 30 min old")).to_be_in_viewport()
-    expect(page).to_have_title(re.compile("^not live · 1 unavailable"))
+    expect(page).to_have_title(re.compile("^not live · 1 never connected"))
     wire.rewrite = lambda message: message
     expect(page.locator("#live")).to_have_text("live")
-    expect(page).to_have_title(re.compile("^1 unavailable"))
+    expect(page).to_have_title(re.compile("^1 never connected"))
 
 
 def test_page_is_not_live_while_only_the_websocket_of_its_znode_is_behind(
@@ -310,7 +310,7 @@ def test_hidden_tab_keeps_its_title_and_icon_true(unprobed_site: ZkDashProcess, 
     open_live(page, unprobed_site, "/")
     page.evaluate(HIDE)
     link.refuse()
-    expect(page).to_have_title("1 unavailable · zkdash")
+    expect(page).to_have_title("1 unreachable · zkdash")
     expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
 
 

@@ -72,7 +72,7 @@ def test_fixed_view_works_without_javascript(site: ZkDashProcess, open_page: Ope
 
 def test_wall_screen_can_be_read_from_a_distance_and_left_by_keyboard(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/?view=wall"))
-    expect(page.locator("#wall-sum")).to_have_text("1 unavailable, 1 healthy")
+    expect(page.locator("#wall-sum")).to_have_text("1 never connected, 1 healthy")
     shows_exact_times(page)
     tab_to(page, "All clusters")
     assert page.evaluate("document.activeElement.href") == site.url("/")

@@ -17,6 +17,7 @@ from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import serving
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
+from tests.support.website.trouble import set_servers
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.verdict import Health, Verdict
@@ -290,3 +291,24 @@ async def test_first_screen_says_what_is_wrong_with_50_of_300_clusters(async_bro
 
         await page.get_by_text("Show all").click()
         await expect(cards).to_have_count(50)
+
+
+@pytest.mark.parametrize("url", ["/clusters/a/charts", "/timeline?cluster=a", "/clusters/a/no-such-page"])
+async def test_bar_says_that_a_cluster_is_failing_until_it_recovers(async_browser, tmp_path, url):
+    async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
+        warnings = []
+        page.on("console", lambda message: warnings.append(message.text) if "zkdash" in message.text else None)
+        await page.goto(str(site.client.make_url(url)))
+        await expect(page.locator("#live")).to_have_attribute("data-state", "live")
+        line = page.locator(".bar .status-line")
+
+        await set_servers(site, "b", "leader, follower, down")
+        await expect(page).to_have_title(re.compile("1 at risk, 1 healthy"))
+        await expect(line).to_have_count(0)
+
+        await set_servers(site, "a", "leader, 3 × follower, down")
+        await expect(line).to_contain_text(re.compile("Degraded for .* 4 of 5 servers are serving", re.DOTALL))
+
+        await set_servers(site, "a", "leader, 4 × follower")
+        await expect(line).to_have_count(0)
+        assert warnings == []

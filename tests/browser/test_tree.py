@@ -78,7 +78,7 @@ def test_enter_opens_a_znode_without_reloading_the_page(tree: Locator, page: Pag
     expect(page.locator("#node-shown")).to_have_attribute("data-path", "/clusterprops.json")
     expect(page).to_have_url(re.compile("/clusters/prod/znodes/clusterprops.json$"))
     expect(page.locator("#value")).to_contain_text('"urlScheme": "http"')
-    expect(page).to_have_title("/clusterprops.json · Production · 1 unavailable, 1 healthy · zkdash")
+    expect(page).to_have_title("/clusterprops.json · Production · 1 never connected, 1 healthy · zkdash")
     assert page.evaluate("window.neverReloaded")
     share = page.get_by_role("link", name="Share", exact=True)
     share.evaluate("one => { one.onclick = () => false; }")  # stay here: its address is set when it's clicked

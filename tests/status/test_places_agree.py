@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import dataclass, replace
+from functools import partial
 
 import pytest
 
@@ -13,8 +14,14 @@ from tests.support.until import until
 from tests.support.website.fleet import add_connected
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
-from tests.support.website.trouble import block_writes_briefly, report_rule, start_maintenance
-from zkdash.common.events import Cause
+from tests.support.website.trouble import (
+    block_writes_briefly,
+    report_rule,
+    report_server,
+    set_servers,
+    start_maintenance,
+)
+from zkdash.common.events import Cause, Severity
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.verdict import Health
@@ -143,6 +150,33 @@ async def read_symbols(site):
     }
 
 
+async def read_words(site, alert_id):
+    """Return what each page calls the cluster's failure."""
+    title = r"(?:<[^>]+>\s*)*([\w ]+?)\s*<span class=\"js-only\">for"
+    words = {
+        "card": await find(site, "/", rf'id="failure-a-title">{title}'),
+        "wall": await find(site, "/?view=wall", r'id="wall-sum">1 ([\w ]+)'),
+        "tab's title": await find(site, "/alerts", r"<title>Alerts · 1 ([\w ]+?) ·"),
+        "sidebar": await find(site, "/alerts", r'id="side-a">.*?title="a: ([\w ]+)"'),
+        "filter": await find(site, "/?q=a", r'-word">(?!All)([\w ]+)</span> <span class="tools__count"'),
+        "summary": await find(site, "/clusters/a", rf'id="failure-a-title">{title}'),
+        "alert": await find(site, f"/alerts/incidents/{alert_id}", rf'id="incident-title">{title}'),
+    }
+    for url in ("/clusters/a/charts", "/clusters/a/servers/zk3:2181", "/timeline?cluster=a", "/frame?cluster=a"):
+        words[f"bar of {url}"] = await find(site, url, rf'class="status-line [^>]+>{title}')
+    return {place: word and word.lower() for place, word in words.items()}
+
+
+async def read_server_names(site, alert_id):
+    """Return what each page calls the dead server."""
+    return {
+        "card": await find(site, "/", r'title="zk3[^"]* is down">.*?<b>(.*?)</b>'),
+        "alerts": await find(site, "/alerts", r'Server down</strong>.*?<span class="mono">(.*?)</span>'),
+        "alert": await find(site, f"/alerts/incidents/{alert_id}", r"<h1>.*?:\s*([\w:]+) is down"),
+        "server": await find(site, "/clusters/a/servers/zk3:2181", r'id="server-state".*?>\s*([\w:]+) down'),
+    }
+
+
 async def read_reported_levels(site):
     return {
         "API": (await read_json(site, "clusters/a"))["status"]["level"],
@@ -206,7 +240,7 @@ async def assert_all_show(site, read_places, expected):
     try:
         await until(all_agree)
     except AssertionError:
-        pytest.fail(f"{read_places.__name__}: expected {expected}, but found {await find_others()}")
+        pytest.fail(f"{read_places}: expected {expected}, but found {await find_others()}")
 
 
 @pytest.mark.parametrize("name", TROUBLES)
@@ -219,6 +253,8 @@ async def test_all_places_agree(site, webhook, name):
 
     await assert_all_show(site, read_reported_levels, trouble.level)
     await assert_all_show(site, read_symbols, "warning" if trouble.is_amber else trouble.level)
+    in_bar = await read_level_after(site, "/clusters/a/charts", 'class="status-line')
+    assert in_bar == ("warning" if trouble.is_amber else trouble.level)
     await assert_all_show(site, read_public_levels, trouble.public_level)
     await assert_all_show(site, read_impacts, trouble.impact)
     await assert_all_show(site, read_outage_counts, outage_count)
@@ -244,6 +280,28 @@ async def test_all_places_agree(site, webhook, name):
         assert "Ongoing" not in await site.text("/timeline/outages/1")
     if trouble.public_level == "unknown":
         assert "<article" not in await site.text("/status/shop")
+
+
+@pytest.mark.parametrize(("others", "word"), [("", "at risk"), (", 2 × follower", "degraded")], ids=["three", "five"])
+async def test_all_places_agree_on_one_dead_server_and_on_its_second_failure(site, others, word):
+    for alert_id in (1, 2):
+        await set_servers(site, "a", f"leader, follower, down{others}")
+        await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+
+        await assert_all_show(site, partial(read_words, alert_id=alert_id), word)
+        await assert_all_show(site, partial(read_server_names, alert_id=alert_id), "zk3")
+        await assert_all_show(site, read_symbols, "warning")
+        if alert_id == 2:
+            earlier = Page(await find(site, "/alerts/incidents/1", r"(<article.*?</article>)")).line
+            assert re.fullmatch(r"Resolved at .* zk3 was down for .* Firing again since .*", earlier)
+            assert word not in earlier.lower()
+
+        await set_servers(site, "a", f"leader, follower, follower{others}")
+        await report_server(site, "a", "server-down", "zk3:2181", None)
+
+        await assert_all_show(site, read_levels, "ok")
+        assert "status-line" not in await site.text("/clusters/a/charts")
+        assert "Resolved at" in await site.text(f"/alerts/incidents/{alert_id}")
 
 
 @pytest.mark.parametrize("name", ["lost", "no writes", "application"])

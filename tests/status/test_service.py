@@ -59,7 +59,7 @@ async def test_status_is_published_once(site: Site) -> None:
     assert published == ["a"]
     overview = await site.text("/")
     assert 'class="trouble trouble--unknown" id="failure-a"' in overview
-    assert "1 unknown, 1 healthy" in overview
+    assert "1 not monitored, 1 healthy" in overview
 
 
 async def test_hidden_and_removed_clusters_are_unknown(site: Site) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from asyncio.selector_events import _SelectorSocketTransport
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -45,7 +46,7 @@ async def wait_for_alert_page(site: Site, cluster: str, rule: str) -> str:
     path = f"/alerts/incidents/{alert.id}"
 
     async def is_notified() -> bool:
-        return "Notified oncall" in await site.text(path)
+        return bool(re.search("Notified oncall|to oncall.*Delivered", await site.text(path), re.DOTALL))
 
     await until(is_notified)
     await site.settled()

@@ -12,7 +12,9 @@ FIRST_EDITION = 1
 """The edition of the links that versions up to 1.2 made."""
 SECOND_EDITION = 2
 """That of version 1.3."""
-CURRENT_EDITION = 3
+THIRD_EDITION = 3
+"""That of versions 1.4 to 1.6."""
+CURRENT_EDITION = 4
 """Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
@@ -37,6 +39,8 @@ class ReaderPolicy(NamedTuple):
     """Forms, exports and the API."""
     details: bool = True
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
+    alert_context: bool = True
+    """On an alert's page, the states of the cluster's servers, and more previous occurrences than the last."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
@@ -56,9 +60,10 @@ def choose_team_view_policy(edition: int) -> ReaderPolicy:
 def choose_page_policy(edition: int, *, is_about_clients: bool, is_about_alert: bool) -> ReaderPolicy:
     """Return the policy of a link to one page, live or as a snapshot."""
     if edition > SECOND_EDITION:
-        return LINK_ABOUT_CLIENTS if is_about_clients else LINK
+        policy = LINK_ABOUT_CLIENTS if is_about_clients else LINK
+        return policy._replace(alert_context=edition > THIRD_EDITION)
     policy = FIRST_EDITION_PAGE if edition == FIRST_EDITION else SECOND_EDITION_PAGE
-    return policy._replace(owners=is_about_alert)
+    return policy._replace(owners=is_about_alert, alert_context=False)
 
 
 def narrow_to_outage_page(policy: ReaderPolicy) -> ReaderPolicy:

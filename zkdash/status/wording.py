@@ -63,7 +63,7 @@ def list_search_words(condition: ClusterCondition) -> str:
 
 
 def name_level(condition: ClusterCondition) -> str:
-    """Return the value by which a cluster is counted and filtered, as in URLs. Pages show a label instead."""
+    """Return the value by which URLs filter for a cluster's level. Pages show `name_problem` instead."""
     return "lost" if condition.is_lost_unplanned else _WORD_BY_LEVEL.get(condition.level, condition.level.value)
 
 

@@ -13,7 +13,7 @@ export function findFault(stamps) {
     for (const id of roots) {
       const root = document.getElementById(id);
       if (!root) return "missing";
-      for (const part of [root, ...root.querySelectorAll("[data-part]")]) {
+      for (const part of [root, ...root.querySelectorAll("[data-part]:not([data-of-frame] *)")]) {
         // sort.js keeps removed rows for a while.
         if (!part.closest("[inert]")) sum = (sum + crc32(part.id)) >>> 0;
       }

@@ -67,7 +67,7 @@ async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator
         await delivered(running)
 
         async def is_notified() -> bool:
-            return "Notified ops" in await running.text(page)
+            return "to ops Delivered" in Page(await running.text(page)).line
 
         await until(is_notified, what="the notification")
         yield running
@@ -130,10 +130,10 @@ async def test_open_incident_shows_cause_cluster_and_notifications(shared_site: 
 
     for page in ("/alerts", "/alerts/history", f"/alerts/incidents/{fired_incident.id}"):
         text = await shared_site.text(page)
-        assert ("a: server down" if "/incidents/" in page else "Server down a") in Page(text).text
+        assert ("a: zk2:2181 is down" if "/incidents/" in page else "Server down a") in Page(text).line
         assert "zk2:2181 does not answer." in text
-        assert "Notified ops" in text
-    assert "critical" in text
+        assert ("to ops Delivered" if "/incidents/" in page else "Notified ops") in Page(text).line
+    assert "SeverityCritical" in Page(text).line
 
 
 @READS
@@ -150,8 +150,8 @@ async def test_an_incidents_page_shows_each_notification_once(shared_site: Site)
 
     text = await shared_site.text(f"/alerts/incidents/{fired_incident.id}")
 
-    assert text.count("Notified ops") == 1
-    assert text.count("/alerts/deliveries/") == 1
+    assert Page(text).text.count("to ops") == 1
+    assert "Notified ops" not in text
 
 
 async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, there: Receiver) -> None:
@@ -161,7 +161,7 @@ async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, the
 
     async def shown() -> bool:
         text = await site.text(f"/alerts/incidents/{fired_incident.id}")
-        return re.search("(Not yet delivered to ops|Delivery to ops failed): .*400", text) is not None
+        return re.search("to ops (Rejected|Failed) · .*400", Page(text).line) is not None
 
     await until(shown, what="the answer")
 
@@ -720,7 +720,8 @@ async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(sit
     site.platform.clusters.paths = ["a", "b"]
     one = await incident(site, "a")
     assert 'class="incident__where">a, b<' in await site.text("/alerts/history?cluster=b")
-    assert "<h1>a, b: " in await site.text(f"/alerts/incidents/{one.id}")
+    heading = (await site.text(f"/alerts/incidents/{one.id}")).partition("<h1>")[2].partition("</h1>")[0]
+    assert Page(heading).attribute("href") == ["/clusters/a", "/clusters/b"]
 
 
 async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_page(site: Site) -> None:

@@ -205,7 +205,7 @@ async def test_cluster_that_is_off_as_planned_needs_no_attention(site):
 
     await site.platform.alerts.actions.end_silence(silence.id, "ada")
     await site.settled()
-    assert "1 unavailable, 1 healthy" in await read(site.client, "/")
+    assert "1 unreachable, 1 healthy" in await read(site.client, "/")
     assert (await read_status(site))["maintenance"] == []
 
 
@@ -260,7 +260,7 @@ async def test_data_loss_goes_by_its_own_name_also_during_maintenance(site):
         row = await read_part(site, "/", "failure-orders", "article")
         page = await read(site.client, "/clusters/orders")
         assert row.startswith("Data loss")
-        assert "1 critical, 1 healthy" in page
+        assert "1 data loss, 1 healthy" in page
         assert not re.search(r"\b(down|unavailable)\b", f"{row} {page}", re.IGNORECASE)
         await plan(site, "orders")
 

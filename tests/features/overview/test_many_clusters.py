@@ -245,8 +245,8 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     await until(lambda: alerts.get("ads-dev").needs_acknowledgement)
     page = await site.text("/")
     assert list_cards(page) == ["ads-dev"]
-    assert "Warning alert" in page
-    assert 'data-summary="1 warning, ' in page
+    assert "Warning alert" in page.partition('id="board"')[2]
+    assert 'data-summary="1 warning alert, ' in page
     assert 'data-display-state="suspended"' in page
     for state in ("warning", "degraded", "at-risk"):  # saved links use the last two
         assert list_cards(await site.text(f"/?state={state}")) == ["ads-dev"]
@@ -270,7 +270,7 @@ async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Sit
         return "is flapping, but not firing right now" in await site.text("/")
 
     await until(is_shown)
-    assert "Warning alert" not in await site.text("/")
+    assert "Warning alert" not in (await site.text("/")).partition('id="board"')[2]
 
 
 async def test_table_is_sorted_by_the_url_and_unknown_numbers_come_last(site: Site) -> None:

@@ -37,13 +37,7 @@ from zkdash.features.overview.groups import Grouping
 from zkdash.features.overview.table import DEFAULT_ORDER
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
-from zkdash.web.core.words import (
-    COUNT_LABELS,
-    DisplayState,
-    display_state,
-    explain,
-    summarize_counts,
-)
+from zkdash.web.core.words import DisplayState, display_state, explain
 from zkdash.zookeeper import EXPECTS_TLS, container
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import AuthFailed, Unreachable
@@ -198,8 +192,8 @@ async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -
     site["b"].time_out()
     site["c"].drop()
     page = await site.text("/")
-    assert "<title>1 unavailable, 1 warning, 1 healthy · zkdash</title>" in page
-    assert 'data-summary="1 unavailable, 1 warning, 1 healthy"' in page
+    assert "<title>1 unreachable, 1 disconnected, 1 healthy · zkdash</title>" in page
+    assert 'data-summary="1 unreachable, 1 disconnected, 1 healthy"' in page
     assert 'href="/favicon.svg?state=lost"' in page
     assert "<svg" in await site.text("/favicon.svg?state=lost")
     assert await site.text("/favicon.svg?state=../secret") == await site.text("/favicon.svg")
@@ -259,7 +253,7 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     assert "trouble--lost" in find_card(page, "a"), "before its rule fires"
     assert "glyph--lost" in page.partition('id="side-a"')[2].partition("</li>")[0]
     assert "/favicon.svg?state=lost" in page
-    assert 'headline__count--lost" title="1 critical"' in page
+    assert 'headline__count--lost" title="1 application problem"' in page
     assert "warning" not in page.partition('id="headline"')[2].partition("</a>")[0]
     for state, is_found in (("critical", True), ("degraded", True), ("warning", False), ("lost", False)):
         row = re.search(r'<article[^>]*id="failure-a"[^>]*>', await site.text(f"/?state={state}"))
@@ -345,7 +339,7 @@ async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(
     site["new"].time_out()
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="lost"' in page
-    assert 'data-summary="1 unavailable, 3 healthy"' in page
+    assert 'data-summary="1 never connected, 3 healthy"' in page
     assert "zkdash couldn't connect" in read_card(page, "new")
 
 
@@ -446,15 +440,6 @@ async def test_a_clusters_page_has_the_facts_of_its_session(site: Site) -> None:
     assert "10 s negotiated" in page
     assert 'href="/clusters/a" aria-current="page"' in page
     assert '"/live?page=%2Fframe&amp;page=%2Fclusters%2Fa"' in page
-
-
-def test_the_summary_counts_worst_first() -> None:
-    assert summarize_counts([]) == "no clusters"
-    assert summarize_counts(["fine", "lost", "fine"]) == "1 unavailable, 2 healthy"
-    assert (
-        summarize_counts(sorted(COUNT_LABELS))
-        == "1 unavailable, 1 critical, 1 warning, 1 connecting, 1 unknown, 1 in maintenance, 1 healthy"
-    )
 
 
 @pytest.mark.parametrize("cause", list(Cause))

@@ -162,7 +162,7 @@ async def test_many_clusters_are_summarised_by_tag_and_lost_together_by_tag(site
     summary = html.partition('id="side-groups"')[2].partition("</ul>")[0]
     assert Page(summary).attribute("href") == ["/?q=env%3Dprod", "/?q=env%3Dstaging", "/?q=env%21%3D%2A"]
     assert re.findall(r"(\d+)</span>[^:]*: (\w+)", summary) == [
-        ("12", "unavailable"),
+        ("12", "unreachable"),
         ("2", "healthy"),
         ("1", "healthy"),
     ]

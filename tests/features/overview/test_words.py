@@ -51,10 +51,10 @@ async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> N
     assert await read_row(site, "a") == ["a", "healthy"]
 
     probe(site, "b", Verdict(Health.UNKNOWN, "no server reports its status"))
-    assert await read_summary(site) == "1 unknown, 1 healthy"
+    assert await read_summary(site) == "1 health unknown, 1 healthy"
     page = await site.text("/?state=unknown")
     assert re.findall(r'<tr (?!hidden)[^>]*id="cluster-(\w)"', page) == ["b"]
-    assert 'data-summary="1 unknown, 1 healthy"' in page
+    assert 'data-summary="1 health unknown, 1 healthy"' in page
     assert "glyph--unknown" in part(page, "cluster-b", "</th>")
     assert "glyph--unknown" in part(page, "side-b", "</li>")
     assert "glyph--unknown" in part(await site.text("/clusters/b"), "verdict", "</p>")
@@ -87,7 +87,7 @@ async def test_open_wall_counts_a_critical_cluster_in_red(site: Site) -> None:
         await message(viewer)
         critical = {"rule": "data-lost", "severity": Severity.CRITICAL}
         site.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
-        await message_with(viewer, '>1 critical<span class="soft">, 1 healthy<')
+        await message_with(viewer, '>1 data loss<span class="soft">, 1 healthy<')
     assert "wall__sum--lost" in await site.text("/?view=wall")
 
 

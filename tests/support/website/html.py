@@ -26,6 +26,11 @@ class Page(HTMLParser):
         """Return the text of the page, without scripts and styles."""
         return "".join(self.pieces)
 
+    @property
+    def line(self) -> str:
+        """Return the text with single spaces."""
+        return " ".join(self.text.split())
+
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         attributes = {name: value or "" for name, value in attrs}
         self.tags.append((tag, attributes))

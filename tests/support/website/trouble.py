@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.support.builders.verdicts import view_of
 from tests.support.website.site import Site
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft
 from zkdash.common.clock import now_ms
@@ -15,6 +16,23 @@ async def report_rule(site: Site, name: str, rule: str, cause: Cause = Cause.FIR
         name, now_ms(), EventKind.RULE, cause, rule=rule, severity=Severity.CRITICAL, reason_phrases=phrases
     )
     site.platform.events.record(observation)
+    await site.settled()
+
+
+async def set_servers(site: Site, name: str, states: str) -> None:
+    """Let probes find servers zk1, zk2, … in states such as "leader, follower, down"."""
+    view = view_of(states)
+    site.platform.ensemble.judged(name, view.verdict, servers=view.servers, samples=view.samples)
+    await site.settled()
+
+
+async def report_server(site: Site, name: str, rule: str, subject: str, severity: Severity | None) -> None:
+    """Let a rule fire or, without a severity, resolve."""
+    cause = Cause.FIRING if severity else Cause.RESOLVED
+    reason = f"{subject} is refusing connections" if subject else "2 of 3 serving"
+    site.platform.events.record(
+        Observation(name, now_ms(), EventKind.RULE, cause, reason=reason, rule=rule, subject=subject, severity=severity)
+    )
     await site.settled()
 
 

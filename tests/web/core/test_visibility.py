@@ -416,11 +416,13 @@ async def test_live_updates_contain_only_visible_clusters(own_site: Site) -> Non
         for name, viewer in (("mine", listening), ("all", all_of_it)):
             async with asyncio.timeout(patience_s()):
                 while not (
-                    f'id="lane-{SEEN}"' in heard[name] and "1 warning" in heard[name] and "zz-dropped" in heard[name]
+                    f'id="lane-{SEEN}"' in heard[name]
+                    and "1 disconnected" in heard[name]
+                    and "zz-dropped" in heard[name]
                 ):
                     heard[name] += await viewer.receive_str()
         assert not [word for word in PLANTED if word in heard["mine"]]
-        assert "1 unavailable" not in heard["mine"]
+        assert "1 unreachable" not in heard["mine"]
         assert [word for word in PLANTED[:2] if word in heard["all"]] == list(PLANTED[:2])
 
 

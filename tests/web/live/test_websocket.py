@@ -84,7 +84,7 @@ async def test_the_frame_has_the_summary_the_icon_and_words_for_a_screen_reader(
         assert 'data-summary="2 healthy"' in await message(viewer)
         site["b"].drop()
         text = await message(viewer)
-        assert 'data-summary="1 warning, 1 healthy"' in text
+        assert 'data-summary="1 disconnected, 1 healthy"' in text
         assert 'data-favicon="/favicon.svg?state=suspended"' in text
         assert 'id="side-b"' in text
         site["b"].time_out()

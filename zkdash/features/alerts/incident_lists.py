@@ -33,7 +33,7 @@ from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
 from zkdash.web.components.notified import (
     NotificationLine,
     describe_group_notifications,
-    find_next_escalation,
+    find_visible_escalation,
     hide_routes_of_other_clusters,
     keep_present_impact,
 )
@@ -42,6 +42,7 @@ from zkdash.web.components.open_alerts import (
     is_silenced,
     list_alerts_to_acknowledge,
     list_open_alerts,
+    name_servers_of_alerts,
     needs_acknowledgement,
 )
 from zkdash.web.components.page_filter import PageFilter, is_found_as_words, parse_page_filter
@@ -86,6 +87,7 @@ class IncidentRow:
     has_common_reason: bool
     lost_at_once_text: str
     """Describes clusters that were lost at once."""
+    server_names: Mapping[str, str]
 
     @property
     def related(self) -> list[Incident]:
@@ -297,7 +299,12 @@ async def render_rows(visible: Visible, rows: Sequence[IncidentRow], wanted: str
 def _list_search_texts(visible: Visible, row: IncidentRow) -> list[str]:
     texts = [row.head.severity, row.title, *map(visible.clusters.label, row.clusters), *row.clusters]
     for alert in row.group.incidents:
-        texts += [format_alert_name(alert), alert.rule, alert.subject]
+        texts += [
+            format_alert_name(alert),
+            alert.rule,
+            alert.subject,
+            row.server_names.get(alert.subject, alert.subject),
+        ]
     return list(dict.fromkeys(texts))
 
 
@@ -350,7 +357,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
     is_row_silenced, silence = _assess_silencing(visible, group, data)
     escalation = None
     if data is not None and first.is_open:
-        escalation = _find_visible_escalation(alerts, group, data)
+        escalation = find_visible_escalation(alerts, group, data.notifications)
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
     to_acknowledge = list_alerts_to_acknowledge(group, visible.unfiltered)
@@ -369,6 +376,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         last_data_at=alerts.find_time_of_last_data(first),
         has_common_reason=_has_common_reason(group),
         lost_at_once_text=lost_at_once_text,
+        server_names=name_servers_of_alerts(visible.unfiltered, group.incidents),
     )
 
 
@@ -431,16 +439,6 @@ def _describe_notifications(
     incidents = keep_present_impact(group.incidents, expected)
     lines = describe_group_notifications(incidents, data.notifications, data.progress, expected)
     return hide_routes_of_other_clusters(lines, group.incidents, alerts.reader)
-
-
-def _find_visible_escalation(
-    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData
-) -> NotificationLine | None:
-    open_group = IncidentGroup(tuple(incident for incident in group.incidents if incident.is_open))
-    route_by_name = {route.name: route for route in alerts.routes()}
-    escalation = find_next_escalation(open_group, data.notifications, route_by_name, now_ms())
-    is_visible = escalation is not None and alerts.reader.sees_route(escalation.route, group.incidents)
-    return escalation if is_visible else None
 
 
 def _has_common_reason(group: IncidentGroup) -> bool:

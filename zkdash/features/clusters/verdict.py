@@ -10,11 +10,12 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import explain
 from zkdash.ensemble.connection_advice import CONNECTING_HELP, SERVERS_HELP, find_connection_step
 from zkdash.ensemble.failures import FirstStep, are_all_members_known, choose_first_step
-from zkdash.ensemble.verdict import EnsembleStatus, Health
+from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters.outage_context import OutageContext
 from zkdash.features.overview.failure_cards import Additions, FailureCards
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Problem
+from zkdash.status.outages import Outage
 from zkdash.status.server_wording import format_verdict_sentence
 from zkdash.status.wording import describe_condition
 from zkdash.web.components.cluster_status import build_status_view
@@ -40,16 +41,16 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
     )
     help_path = _HELP_BY_PROBLEM.get(condition.problem, "") if visible.policy.advice else ""
 
+    step = find_step_for_servers(dashboard, cluster, condition, alerts)
     card = None
     if condition.is_lost_unplanned:
         additions = Additions(
-            first_step=_choose_step(dashboard, cluster, ensemble, alerts),
+            first_step=step,
             affected_clients=context.impact,
             logged_applications=context.application_titles if may_name_applications else (),
         )
         card = cards.render_for_cluster_page(cluster, visible.permissions, additions)
     elif condition.needs_attention or condition.is_in_maintenance:
-        step = _choose_step(dashboard, cluster, ensemble, alerts) if _is_missing_servers(condition) else None
         additions = Additions(first_step=step, help_path=help_path)
         card = cards.render_for_cluster_page(cluster, visible.permissions, additions)
 
@@ -72,8 +73,14 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         notes=list(words.list_unreachable_servers(ensemble)),
         alerts=alerts,
         impact=context.impact,
-        recovered=context.recovered if condition.impact is Impact.NONE and not condition.is_lost else None,
+        recovered=None if _has_failed_since(context.recovered, condition) else context.recovered,
     )
+
+
+def _has_failed_since(outage: Outage | None, condition: ClusterCondition) -> bool:
+    if condition.impact is not Impact.NONE or condition.is_lost:
+        return True
+    return outage is not None and condition.needs_attention and condition.since > outage.end_as_of(now_ms())
 
 
 def _describe_details(condition: ClusterCondition) -> str:
@@ -94,10 +101,13 @@ def _is_missing_servers(condition: ClusterCondition) -> bool:
     return is_about_servers and has_failed_servers and not condition.maintenance
 
 
-def _choose_step(
-    dashboard: Dashboard, cluster: ClusterFacts, ensemble: EnsembleStatus, alerts: AlertSummary
-) -> FirstStep:
-    return choose_first_step(ensemble, _suggest_what_to_check(dashboard, alerts), cluster.config.servers[0])
+def find_step_for_servers(
+    dashboard: Dashboard, cluster: ClusterFacts, condition: ClusterCondition, alerts: AlertSummary
+) -> FirstStep | None:
+    """Return what to check first if the cluster is lost, or some of its servers have failed."""
+    if not condition.is_lost_unplanned and not _is_missing_servers(condition):
+        return None
+    return choose_first_step(condition.ensemble, _suggest_what_to_check(dashboard, alerts), cluster.config.servers[0])
 
 
 def _suggest_what_to_check(dashboard: Dashboard, alerts: AlertSummary) -> str:

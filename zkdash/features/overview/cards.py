@@ -17,6 +17,7 @@ from zkdash.access.policies import ReaderPolicy
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.events import Severity
 from zkdash.common.tags import ClusterIdentity
+from zkdash.features.overview.counts import SEVERITY_STATES, WORD_BY_STATE, Count, choose_state, count_clusters
 from zkdash.features.overview.groups import (
     MAX_CACHE_ENTRIES,
     Clusters,
@@ -35,7 +36,7 @@ from zkdash.web.components.cluster_status import StatusView, build_status_view
 from zkdash.web.components.notified import AlertSummary, AlertSummaryCache, redact_alert_summary
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.words import COUNT_LABELS, choose_cluster_symbol
+from zkdash.web.core.words import choose_cluster_symbol
 from zkdash.zookeeper.facts import ClusterFacts
 
 ANY_STATE = ""
@@ -106,19 +107,20 @@ class Card:
         return name_problem(self.condition)
 
     @cached_property
-    def counted_as(self) -> str:
-        return name_level(self.condition)
+    def state(self) -> str:
+        return choose_state(self.condition)
 
     @property
     def filter_states(self) -> tuple[str, ...]:
-        """The states by which the filter finds it. In saved links, "degraded" means warning or critical."""
-        if self.counted_as in ("critical", "warning"):
-            return self.counted_as, "degraded"
-        return (self.counted_as,)
+        """The states by which the filter finds it. Saved links have a severity, or "degraded" for either."""
+        level = name_level(self.condition)
+        return (self.state, level, "degraded") if level in SEVERITY_STATES else (self.state,)
 
     @property
     def level_label(self) -> str:
-        return COUNT_LABELS[self.counted_as]
+        """The word for it and others of its level."""
+        level = name_level(self.condition)
+        return level if level in SEVERITY_STATES else Count(WORD_BY_STATE[level], 1).noun
 
     @cached_property
     def sort_key(self) -> str:
@@ -254,6 +256,10 @@ class Cards(dict[str, Card]):
     def list_application_titles(self, card: Card, sees_all_paths: bool) -> list[str]:
         applications = self.list_applications(card, sees_all_paths)
         return list(dict.fromkeys(status.application.type.title for status in applications))
+
+
+def count_cards(cards: Iterable[Card]) -> Mapping[str, Count]:
+    return count_clusters((card.state, card.word) for card in cards)
 
 
 # Each of an ensemble's paths asks these about all the others.

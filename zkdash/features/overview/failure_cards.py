@@ -13,7 +13,7 @@ from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.wording import describe_observation
 from zkdash.ensemble.connection_advice import CHECK_PATH, find_connection_step
 from zkdash.ensemble.failures import FirstStep, are_all_members_known
-from zkdash.features.overview.cards import Card, Cards, Element
+from zkdash.features.overview.cards import Cards, Element
 from zkdash.features.overview.failures import Failure, Failures
 from zkdash.features.overview.public_notes import PublicNotes
 from zkdash.rules.catalog import is_about_data
@@ -99,7 +99,7 @@ class FailureCards:
             filter_text=" ".join(filter_texts),
             # What is wrong
             condition=condition,
-            symbol=_choose_symbol(first),
+            symbol=failure.symbol,
             sentence=describe_zookeeper(condition).sentence,
             effect_on_clients=describe_condition(condition).effect_on_clients,
             reason=explain_zookeeper(condition) if needs_reason else None,
@@ -143,10 +143,6 @@ class FailureCards:
 
         details = [("" if len(each) == len(cards) else each[0], status) for status, each in labels_by_status.items()]
         return details[:MAX_CLUSTERS_WITH_DETAILS]
-
-
-def _choose_symbol(card: Card) -> str:
-    return card.symbol if card.condition.needs_attention else "maintenance"
 
 
 def _do_chips_explain(condition: ClusterCondition, marks: Iterable[ServerMark]) -> bool:

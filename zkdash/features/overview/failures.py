@@ -14,6 +14,7 @@ from zkdash.features.overview.cards import Card, Cards, Section
 from zkdash.features.overview.transitions import Transitions, keep_those_of_failure
 from zkdash.rules.rule import Impact
 from zkdash.status.model import Problem
+from zkdash.status.wording import describe_condition
 from zkdash.web.components.labels import describe_what_is_common, find_common_traits
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, NEARLY_ALL_RATIO, group_simultaneous_losses
 
@@ -42,6 +43,17 @@ class Failure:
         if not condition.needs_attention:
             return "maintenance" if condition.is_in_maintenance else "partial maintenance"
         return self.first.word if all(card.word == self.first.word for card in self.cards) else self.first.level_label
+
+    @property
+    def symbol(self) -> str:
+        return self.first.symbol if self.first.condition.needs_attention else "maintenance"
+
+    @property
+    def gist(self) -> str:
+        """What to say after the word where there is little space."""
+        condition = self.first.condition
+        description = describe_condition(condition)
+        return description.effect_on_clients if condition.is_lost else description.sentence
 
     @property
     def since(self) -> int:

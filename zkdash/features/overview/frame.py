@@ -10,7 +10,10 @@ from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
-from zkdash.features.overview.cards import Card, Cards
+from zkdash.common.words import first_sentence
+from zkdash.features.overview.cards import Card, Cards, count_cards
+from zkdash.features.overview.counts import summarize_counts
+from zkdash.features.overview.failures import Failure
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, parse_grouping
 from zkdash.features.overview.spoken_summary import SpokenSummary
 from zkdash.web.components.name_changes import reviews_renames
@@ -21,7 +24,7 @@ from zkdash.web.core.failures import GENERIC_STORE_ERROR
 from zkdash.web.core.rendering import cache_markup, fragment
 from zkdash.web.core.urls import site_url_for
 from zkdash.web.core.visibility import Visible
-from zkdash.web.core.words import LEVEL_SYMBOLS, count_clusters, summarize_counts
+from zkdash.web.core.words import LEVEL_SYMBOLS
 
 GENERIC_HOLD_REASON = "zkdash is offline or overloaded."
 GENERIC_OFFLINE_REASON = "Cluster states are unknown."
@@ -105,7 +108,7 @@ class FrameRenderer:
         summaries = []
         for title, names in groups:
             worst = min((self._cards[name] for name in names), key=_rank_by_symbol)
-            summaries.append((title, len(names), worst.symbol, worst.level_label))
+            summaries.append((title, len(names), worst.symbol, worst.word))
         return self._render_entry("components/_side_groups.html", key=grouping.tag_key, groups=tuple(summaries))
 
     def more_needing_attention(self, viewer: Permissions) -> int:
@@ -134,12 +137,20 @@ class FrameRenderer:
                 name=name,
                 label=card.label,
                 display_state=card.symbol,
-                word=card.level_label,
+                word=card.word,
                 is_silenced=self._cards.alerts.get(name).is_silenced,
                 is_current=name == current_cluster,
             )
             entries.append(live_part(f"{list_id}-{name}", entry))
         return Markup("\n").join(entries)
+
+    def status_line(self, viewer: Permissions, name: str) -> Markup:
+        """Return the line in the bar of a cluster's pages, which is empty unless the cluster is failing."""
+        card = self._cards[name] if name in self._cards.get_visible_names(viewer) else None
+        if card is None or not (card.condition.needs_attention or card.condition.zookeeper.level.needs_attention):
+            return fragment("overview/_status_line.html", failure=None)
+        failure = Failure((card,))
+        return fragment("overview/_status_line.html", failure=failure, sentence=first_sentence(failure.gist))
 
     def frame(self, viewer: Permissions) -> Frame:
         """Return the frame, rendered on demand and cached until something changes."""
@@ -151,7 +162,7 @@ class FrameRenderer:
     def _render_frame(self, viewer: Permissions) -> Frame:
         cards = self._cards.list_visible(viewer)
         state_counts = _count_by_symbol(cards)
-        summary_text = summarize_counts(card.counted_as for card in cards)
+        summary_text = summarize_counts(count_cards(cards).values())
         worst_state = min(cards, key=_rank_by_symbol).symbol if cards else "none"
         favicon = site_url_for(f"/favicon.svg?state={worst_state}")
 
@@ -176,10 +187,14 @@ def _rank_by_symbol(card: Card) -> tuple[int, int]:
 
 def _count_by_symbol(cards: Sequence[Card]) -> list[tuple[str, int, str]]:
     """Return each symbol that clusters have, worst first, with their number and what they are counted as."""
-    states_by_symbol: dict[str, list[str]] = {symbol: [] for symbol in _SYMBOLS_WORST_FIRST}
+    cards_by_symbol: dict[str, list[Card]] = {symbol: [] for symbol in _SYMBOLS_WORST_FIRST}
     for card in cards:
-        states_by_symbol[card.symbol].append(card.counted_as)
-    return [(symbol, len(each), " or ".join(count_clusters(each))) for symbol, each in states_by_symbol.items() if each]
+        cards_by_symbol[card.symbol].append(card)
+    return [
+        (symbol, len(each), " or ".join(count.noun for count in count_cards(each).values()))
+        for symbol, each in cards_by_symbol.items()
+        if each
+    ]
 
 
 def _list_certificate_warnings(dashboard: Dashboard, viewer: Permissions) -> list[str]:

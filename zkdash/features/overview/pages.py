@@ -18,7 +18,8 @@ from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.common.tags import check_tags
 from zkdash.features.overview.board import BOARD, Board
-from zkdash.features.overview.cards import ANY_STATE
+from zkdash.features.overview.cards import ANY_STATE, count_cards
+from zkdash.features.overview.counts import SEVERITY_STATES, WORD_BY_STATE
 from zkdash.features.overview.frame import GROUP_COOKIE
 from zkdash.features.overview.groups import Grouping, offer_groupings, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
@@ -52,17 +53,15 @@ GETTING_STARTED_COOKIE = "zkdash-start"
 COOKIE_MAX_AGE_S = 365 * 86_400
 STATE_LABELS = {
     ANY_STATE: "All",
-    "lost": "Unavailable",
+    **{state: word.capitalize() for state, word in WORD_BY_STATE.items() if state not in ("connecting", "fine")},
     "critical": "Critical",
     "warning": "Warning",
     "degraded": "Critical or warning",
-    "unknown": "Unknown",
-    "maintenance": "Maintenance",
     "silenced": "Silenced",
     "fine": "Healthy",
 }
 """The states to filter by, as in URLs."""
-FORMER_STATES = ("degraded",)
+FORMER_STATES = (*SEVERITY_STATES, "degraded")
 """The states that only saved links filter by."""
 RENAMED_STATES = {"at-risk": "degraded"}
 """Former names of states, which saved links may still contain."""
@@ -200,9 +199,10 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
 
 
 async def show_frame_updates(request: web.Request) -> web.Response:
-    """GET /frame?pinned=&recent=&group=&awaited=: what changes in the frame of a page.
+    """GET /frame?pinned=&recent=&group=&awaited=&cluster=: what changes in the frame of a page.
 
-    `pinned` and `recent` are the clusters in its sidebar, and `awaited` is the one that an error page waits for.
+    `pinned` and `recent` are the clusters in its sidebar, `awaited` is the one that an error page waits for, and
+    `cluster` the one whose status is in its bar.
     """
     pinned_names = request.query.getall("pinned", []) + request.query.getall("own", [])  # "own" is its former name
     pinned = tuple(dict.fromkeys(pinned_names))
@@ -217,6 +217,7 @@ async def show_frame_updates(request: web.Request) -> web.Response:
         own=pinned_and_recent,
         rail_grouping=grouping,
         awaited=cluster_awaited_by_error_page,
+        cluster_in_bar=request.query.get("cluster", ""),
     )
 
 
@@ -296,6 +297,8 @@ def _build_template_variables(
     if board.getting_started.is_newly_installed and not _shows_getting_started(request, viewer):
         live_query["start"] = "hidden"
 
+    counts = count_cards(board.cards.list_visible(viewer))
+    label_by_state = {state: count.word.capitalize() for state, count in counts.items()}
     identities = board.cards.list_identities(viewer)
     has_many_clusters = board.cards.has_many_clusters(viewer)
     return {
@@ -310,7 +313,7 @@ def _build_template_variables(
         "rail_grouping": grouping,
         "page_filter": page_filter,
         "cluster_counts": board.cards.count_by_state(viewer),
-        "state_labels": STATE_LABELS,
+        "state_labels": {state: label_by_state.get(state, label) for state, label in STATE_LABELS.items()},
         "former_states": FORMER_STATES,
         "filter_text": filter_text,
         "limited_clusters": board.getting_started.list_with_disabled_commands(viewer) if shows_getting_started else [],

@@ -17,6 +17,7 @@ from zkdash.web.components.notified import (
     NotificationLine,
     describe_delivery,
     describe_group_notifications,
+    find_visible_escalation,
 )
 from zkdash.web.core.urls import url_for_delivery, url_for_incident, url_for_route, url_for_silence
 from zkdash.web.core.visibility import VisibleAlerts
@@ -59,8 +60,16 @@ class Entry:
 class NotificationHistory:
     """`first_sent_at` is when a receiver first accepted a message (UTC ms); None if none has, or if that's unknown."""
 
-    entries: Sequence[Entry] = ()
+    deliveries: Sequence[Delivery] = ()
+    """Newest first."""
+    remarks: Sequence[Entry] = ()
+    """What will be sent, and what wasn't and why."""
+    escalation: NotificationLine | None = None
     first_sent_at: int | None = None
+
+    @property
+    def entries(self) -> list[Entry]:
+        return [*list_deliveries(self.deliveries), *self.remarks]
 
 
 def sort_by_time(entries: Iterable[Entry]) -> list[Entry]:
@@ -81,8 +90,8 @@ async def read_notification_history(
     incident_ids = [incident.id for incident in incidents]
     records = await alerts.read_notification_records(incident_ids, max_deliveries=MAX_DELIVERIES, now=now_ms())
     deliveries = records.deliveries
-    entries = list_deliveries(deliveries)
 
+    entries = []
     lines = _describe_other_routes(alerts, incidents, group, records)
     for line in lines:
         if alerts.reader.sees_route(line.route, incidents):
@@ -91,14 +100,15 @@ async def read_notification_history(
     first_sent_at = min(
         (each.sent_at for each in deliveries if each.sent_at and each.created_at >= began_at), default=None
     )
-    if not entries:
+    if not deliveries and not entries:
         text = ONLY_HIDDEN_ROUTES.text if lines else NO_MATCHING_ROUTE
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell-off", text=text))
     elif len(deliveries) == MAX_DELIVERIES:
         text = f"Only the last {MAX_DELIVERIES} notifications are listed"
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell", text=text))
         first_sent_at = None
-    return NotificationHistory(entries + _list_silence_entries(records), first_sent_at)
+    escalation = find_visible_escalation(alerts, group, records.notifications)
+    return NotificationHistory(deliveries, entries + _list_silence_entries(records), escalation, first_sent_at)
 
 
 def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:
@@ -108,13 +118,13 @@ def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:
 def _describe_other_routes(
     alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup, records: NotificationRecords
 ) -> list[NotificationLine]:
-    """Return a line for each route that has none of these deliveries."""
+    """Return a line for each route that has none of these deliveries, or is about to get another."""
     is_open = any(incident.is_open for incident in incidents)
     expected = alerts.list_expected_notifications(group) if is_open else ()
 
     routes_with_delivery = {delivery.route for delivery in records.deliveries}
     lines = describe_group_notifications(incidents, records.notifications, records.progress, expected)
-    return [line for line in lines if line.route not in routes_with_delivery]
+    return [line for line in lines if line.ahead or line.route not in routes_with_delivery]
 
 
 def _to_entry(line: NotificationLine, href: str) -> Entry:

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
+from zkdash.ensemble.names import name_servers_briefly
+from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.web.components.labels import list_traits
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
@@ -69,6 +71,15 @@ def is_wholly_silenced(alert: Incident, related: Iterable[Incident], dashboard: 
     if alert.impact is Impact.DATA_LOST or not is_silenced(alert, dashboard):
         return False
     return not needs_acknowledgement(IncidentGroup(tuple(each for each in related if each.is_open)), dashboard)
+
+
+def name_servers_of_alerts(dashboard: Dashboard, alerts: Iterable[Incident]) -> dict[str, str]:
+    """Return the names that cards use for the servers that these alerts may be about, by address."""
+    names: dict[str, str] = {}
+    for cluster in {alert.cluster for alert in alerts if not is_about_data(alert.rule)}:
+        if ensemble := dashboard.ensemble.latest(cluster):
+            names |= name_servers_briefly(ensemble)
+    return {address: name for address, name in names.items() if name != address}
 
 
 def build_acknowledgement_filter(

@@ -176,8 +176,8 @@ def _add_globals(env: jinja2.Environment) -> None:
         time=formatting.render_time,
         count=lambda *number_and_noun: formatting.mark_numbers(count(*number_and_noun)),
         explain=lambda cause, reason: formatting.render_sentence(formatting.mark_times(explain(cause, reason))),
-        explain_incident=lambda incident: formatting.render_sentence(
-            formatting.mark_times(words.explain_incident(incident))
+        explain_incident=lambda incident, server_names={}: formatting.render_sentence(
+            formatting.mark_times(add_server_ids(words.explain_incident(incident), server_names))
         ),
         event_word=words.name_event_state,
         cause_words=CAUSE_WORDS,
@@ -324,6 +324,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "menu_silences": partial(find_menu_silences, visible_to(request)),
         "board": request.app[FRAME_RENDERER],
+        "frame_parameters": {},  # a part of the content adds to them if the frame should keep it live
         "viewer": get_permissions_key(request),
         "policy": get_policy(request),
         "own": read_pinned_and_recent_clusters(request),

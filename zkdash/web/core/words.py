@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import enum
 import re
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import fields
 from functools import lru_cache
@@ -70,16 +69,6 @@ LEVEL_SYMBOLS = {
     Level.OK: "connected",
 }
 """The shape and colour of each level, worst first. For a cluster, use `choose_cluster_symbol`."""
-COUNT_LABELS = {
-    "lost": "unavailable",
-    "critical": "critical",
-    "warning": "warning",
-    "connecting": "connecting",
-    "unknown": "unknown",
-    "maintenance": "in maintenance",
-    "fine": "healthy",
-}
-"""The label of each value of `name_level`, worst first. The values are part of URLs, so they can't change."""
 
 
 def choose_cluster_symbol(condition: ClusterCondition) -> str:
@@ -125,17 +114,6 @@ def choose_event_symbol(event: Event) -> str:
     if event.to_state is None or event.cause is Cause.STOPPED:
         return "unknown"
     return display_state(event.to_state, event.cause)
-
-
-def count_clusters(words: Iterable[str]) -> dict[str, int]:
-    """Count values of `name_level` by their labels, worst first. Labels without clusters are left out."""
-    count_by_word = Counter(words)
-    return {label: count_by_word[word] for word, label in COUNT_LABELS.items() if count_by_word[word]}
-
-
-def summarize_counts(words: Iterable[str]) -> str:
-    """Summarise values of `name_level`: "1 critical, 3 healthy"; "no clusters" if there are none."""
-    return ", ".join(f"{number} {word}" for word, number in count_clusters(words).items()) or "no clusters"
 
 
 def list_warnings(ensemble: EnsembleStatus) -> Iterable[str]:

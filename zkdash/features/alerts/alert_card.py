@@ -1,0 +1,134 @@
+"""The card at the top of an open alert's page."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from zkdash.alerts.causes import IncidentGroup, get_cause_name
+from zkdash.alerts.incidents import LOST, NO_LEADER, Incident
+from zkdash.alerts.silences import find_silences_of_incident
+from zkdash.alerts.wording import build_wording_from_rule, find_advice
+from zkdash.apps.application import ApplicationStatus
+from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
+from zkdash.ensemble.connection_advice import find_connection_step
+from zkdash.ensemble.failures import FirstStep
+from zkdash.ensemble.names import add_server_ids
+from zkdash.features.clusters.verdict import find_step_for_servers
+from zkdash.rules.catalog import is_about_data
+from zkdash.rules.rule import CauseGroup
+from zkdash.status.model import ClusterCondition, Problem
+from zkdash.status.wording import describe_zookeeper, name_problem
+from zkdash.timeline.wording import is_momentary
+from zkdash.web.components.applications import find_application, summarize_problems
+from zkdash.web.components.cluster_status import ServerMark, list_server_marks
+from zkdash.web.components.notified import AlertSummary, redact_alert_summary
+from zkdash.web.components.open_alerts import is_silenced, is_wholly_silenced, list_alerts_to_acknowledge
+from zkdash.web.core.visibility import Visible
+from zkdash.web.core.words import choose_alert_symbol, choose_cluster_symbol, explain_incident, name_incident
+
+_PROBLEMS_OF_SERVERS = (Problem.AT_RISK, Problem.DEGRADED, Problem.DISCONNECTED)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertCard:
+    """It reads like the cluster's own card if it has a `condition`, and otherwise describes the alert alone."""
+
+    symbol: str
+    word: str
+    since: int
+    sentence: str
+    impact: str
+    step: FirstStep | None
+    to_acknowledge: Sequence[Incident]
+    """The most significant comes first."""
+    silencing: AlertSummary
+    is_outage_unsilenced: bool
+    """Whether this alert is silenced, but an outage of its cluster wouldn't be."""
+    condition: ClusterCondition | None = None
+    marks: Sequence[ServerMark] = ()
+    application: ApplicationStatus | None = None
+
+
+def build_alert_card(
+    visible: Visible, alert: Incident, problem: IncidentGroup, server_names: Mapping[str, str]
+) -> AlertCard:
+    """`alert` is open, and part of `problem`."""
+    card = _describe_alert(visible, alert, problem, server_names)
+    cluster = visible.clusters.get(alert.cluster)
+    if cluster is None:
+        return card
+
+    dashboard = visible.unfiltered
+    if is_about_data(alert.rule):
+        application = find_application(dashboard.apps.latest(cluster.name), cluster, alert.subject)
+        impact = summarize_problems(application) if application and application.problems else card.impact
+        return replace(card, application=application, impact=impact)
+
+    condition = visible.status.get(cluster.name)
+    if not visible.policy.alert_context or not _is_named_after(condition, alert):
+        return card
+
+    step = find_connection_step(cluster, condition.ensemble)
+    step = step or find_step_for_servers(dashboard, cluster, condition, AlertSummary((problem,)))
+    description = describe_zookeeper(condition)
+    return replace(
+        card,
+        symbol=choose_cluster_symbol(condition),
+        word=name_problem(condition),
+        since=condition.since,
+        sentence=description.sentence,
+        impact=description.effect_on_clients,
+        step=(step or card.step) if visible.policy.advice else None,
+        to_acknowledge=list_alerts_to_acknowledge(problem, dashboard) or card.to_acknowledge,
+        condition=condition,
+        marks=list_server_marks(condition.ensemble),
+    )
+
+
+def _is_named_after(condition: ClusterCondition, alert: Incident) -> bool:
+    """Return whether the cluster's status says what the alert's problem is now."""
+    is_about_servers = condition.is_lost_unplanned or condition.problem in _PROBLEMS_OF_SERVERS
+    is_failure = get_cause_name(alert.rule) == CauseGroup.OUTAGE and alert.firing and not is_momentary(alert.rule)
+    return is_about_servers and is_failure
+
+
+def _describe_alert(
+    visible: Visible, alert: Incident, problem: IncidentGroup, server_names: Mapping[str, str]
+) -> AlertCard:
+    lookup = visible.alerts.names_of_clusters
+    is_waiting = not alert.is_acknowledged and not is_wholly_silenced(alert, problem.incidents, visible.unfiltered)
+    silencing = _find_silencing(visible, alert)
+    return AlertCard(
+        symbol=choose_alert_symbol(alert.rule, alert.severity),
+        word=name_incident(alert, lookup),
+        since=alert.began_at,
+        sentence=add_server_ids(explain_incident(alert), server_names),
+        impact=add_server_ids(build_wording_from_rule(alert).affected, server_names),
+        step=FirstStep(add_server_ids(find_advice(alert, lookup), server_names)) if visible.policy.advice else None,
+        to_acknowledge=[alert] if is_waiting else [],
+        silencing=silencing,
+        is_outage_unsilenced=silencing.is_silenced and not _is_outage_silenced(visible, alert),
+    )
+
+
+def _find_silencing(visible: Visible, alert: Incident) -> AlertSummary:
+    """Return a summary that has only the silence that mutes this alert, if there is one."""
+    dashboard = visible.unfiltered
+    if not is_silenced(alert, dashboard):
+        return AlertSummary()
+
+    current = dashboard.alerts.current.get(alert.cluster)
+    covering = find_silences_of_incident(current.partial_silences, alert, dashboard.alerts.names)
+    matching = (silence for silence in current.partial_silences if silence.matchers.matches_problem(alert))
+    silence = current.silence or next(iter(covering), None) or next(matching, None)
+    until = silence.until(now_ms()) if silence else None
+    return redact_alert_summary(AlertSummary(silence=silence, silenced_until=until), visible.reader)
+
+
+def _is_outage_silenced(visible: Visible, alert: Incident) -> bool:
+    current = visible.unfiltered.alerts.current.get(alert.cluster)
+    outages = [replace(alert, rule=rule, subject="", severity=Severity.CRITICAL) for rule in (LOST, NO_LEADER)]
+    is_muted = any(silence.matchers.matches_problem(each) for silence in current.partial_silences for each in outages)
+    return is_muted or current.silence is not None

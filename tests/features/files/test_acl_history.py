@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
+from zkdash.common.progress import no_progress
 from zkdash.features.files.acl_history import AclHistory
 from zkdash.features.files.acls import READ, AclCheck
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.folders import find_server_files
-from zkdash.features.files.progress import no_progress
 from zkdash.features.files.znodes import AclEntry
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from tests.support.builders.made_up_log import MadeUpLog
 from zkdash.access.permissions import OPERATOR_OF_ALL, ZnodePermissions
+from zkdash.common.progress import no_progress
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.journal import Journal
 from zkdash.features.files.messages import Filters, ListTransactions, TransactionPage
-from zkdash.features.files.progress import no_progress
 from zkdash.features.files.znodes import OPEN_ACL, AclEntry
 
 PRIVATE_ACL = (AclEntry(31, "ip", "10.0.0.1"),)

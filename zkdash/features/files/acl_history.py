@@ -7,10 +7,10 @@ without a gap, so all other transactions are hidden.
 
 from __future__ import annotations
 
+from zkdash.common.progress import Progress
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.errors import DamagedFile
-from zkdash.features.files.progress import Progress
 from zkdash.features.files.snapshots import Snapshot
 from zkdash.features.files.transactions import Operation
 from zkdash.features.files.znodes import parent_path

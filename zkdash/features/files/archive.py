@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from zkdash.common.moments import LOADED, MomentKey
+from zkdash.common.progress import Progress, no_progress
 from zkdash.features.files.errors import DamagedFile, MomentNotKnown
 from zkdash.features.files.folders import ServerFiles, StoredFile, map_file, open_file
 from zkdash.features.files.logs import Damage, count_used_bytes, read_record, scan_log
-from zkdash.features.files.progress import Progress, no_progress
 from zkdash.features.files.snapshots import Snapshot, make_empty_snapshot, read_snapshot
 from zkdash.features.files.times import format_time, format_transaction
 from zkdash.features.files.transactions import Operation, Transaction, Write, parse_transaction

@@ -8,6 +8,7 @@ from itertools import permutations
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import MomentKey
+from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count, listed
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, check_files, collect_all_results
@@ -17,7 +18,6 @@ from zkdash.features.files.folders import ServerFiles, find_server_files
 from zkdash.features.files.histories import find_lost_paths
 from zkdash.features.files.limits import run_in_worker
 from zkdash.features.files.lookup import open_moment
-from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.startup import Effect, Finding
 from zkdash.features.files.uncommitted import keeps_all_commits
 from zkdash.features.files.znodes import RESTORE_EPOCH_MARGIN, epoch_of

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from zkdash.common.progress import TerminalProgress
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.contents import Contents, count_contents
 from zkdash.features.files.errors import DamagedFile, FileError, NoFiles
@@ -23,7 +24,6 @@ from zkdash.features.files.histories import find_overwritten_moment
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.logs import LOG_HEADER_BYTES, DamageKind
 from zkdash.features.files.origins import Origin, read_origin
-from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.releases import Releases
 from zkdash.features.files.shell import find_unpack_command
 from zkdash.features.files.startup import Effect, Finding, predict_startup, read_epoch

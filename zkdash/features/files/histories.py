@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from zkdash.common.progress import Progress
 from zkdash.features.files.archive import Archive, DoubtKind, Moment
 from zkdash.features.files.errors import MomentNotKnown
-from zkdash.features.files.progress import Progress
 from zkdash.features.files.tree import Tree
 from zkdash.features.files.znodes import Znode
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from zkdash.common.paths import is_within
+from zkdash.common.progress import Progress
 from zkdash.features.files.acl_history import AclHistory
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.archive import Archive
@@ -26,7 +27,6 @@ from zkdash.features.files.messages import (
     TransactionPage,
     TransactionRow,
 )
-from zkdash.features.files.progress import Progress
 from zkdash.features.files.transactions import Operation, Transaction, Write
 from zkdash.features.files.znodes import encode_text
 

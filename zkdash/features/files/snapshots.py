@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from zlib import adler32, crc32
 
+from zkdash.common.progress import Progress, no_progress
 from zkdash.features.files.errors import DamagedFile
 from zkdash.features.files.folders import SNAPSHOT_MAGIC, StoredFile
-from zkdash.features.files.progress import Progress, no_progress
 from zkdash.features.files.unpacking import map_snapshot
 from zkdash.features.files.znodes import (
     INT,

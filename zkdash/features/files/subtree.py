@@ -6,6 +6,7 @@ from pathlib import Path
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.paths import is_within
+from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.check import check_loading
@@ -15,7 +16,6 @@ from zkdash.features.files.folders import ServerFiles, show_path
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.lookup import find_moment_to_restore, warn_of_later_tree
 from zkdash.features.files.output import check_output_folder, create_private_file
-from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.subtree_scripts import WantedZnode, build_python_script, build_shell_script
 from zkdash.features.files.tree import SERVERS_OWN_PATH, Tree
 from zkdash.features.files.znodes import OPEN_ACL, encode_text, parent_path

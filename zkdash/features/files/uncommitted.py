@@ -11,11 +11,11 @@ from __future__ import annotations
 import bisect
 
 from zkdash.common.moments import MomentKey
+from zkdash.common.progress import TerminalProgress
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.folders import ServerFiles
 from zkdash.features.files.histories import find_lost_paths
 from zkdash.features.files.lookup import open_moment
-from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.transactions import TransactionKind
 
 

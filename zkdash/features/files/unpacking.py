@@ -10,6 +10,7 @@ from typing import BinaryIO
 
 import cramjam
 
+from zkdash.common.progress import Progress
 from zkdash.features.files.errors import DamagedFile, FileError
 from zkdash.features.files.folders import (
     MAX_FILE_BYTES,
@@ -20,7 +21,6 @@ from zkdash.features.files.folders import (
     open_file,
     show_path,
 )
-from zkdash.features.files.progress import Progress
 from zkdash.features.files.znodes import Content
 
 MAX_BLOCK_BYTES = 1 << 20

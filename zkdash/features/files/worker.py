@@ -13,6 +13,7 @@ from multiprocessing.connection import Connection
 
 from zkdash.common.clock import now_ms
 from zkdash.common.moments import MomentKey
+from zkdash.common.progress import TerminalProgress
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.errors import FileError, MomentNotKnown
 from zkdash.features.files.folders import ServerFiles, find_server_files
@@ -21,7 +22,6 @@ from zkdash.features.files.limits import cpu_budget, limit_this_process
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.lookup import find_moment, open_moment
 from zkdash.features.files.messages import Failure, FindZxid, JournalFacts, MomentFacts, Progress, Task
-from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.replies import MomentServer
 
 PROGRESS_INTERVAL_S = 0.2

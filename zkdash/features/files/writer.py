@@ -11,6 +11,7 @@ from typing import BinaryIO
 from zlib import adler32
 
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.progress import Progress, TerminalProgress, no_progress
 from zkdash.common.words import count, listed
 from zkdash.config.text_files import detect_encoding
 from zkdash.config.zoo_cfg import find_members
@@ -23,7 +24,6 @@ from zkdash.features.files.folders import ServerFiles, StoredFile, open_file, sh
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.lookup import find_moment_to_restore, warn_of_later_tree
 from zkdash.features.files.output import check_output_folder, create_private_file
-from zkdash.features.files.progress import Progress, TerminalProgress, no_progress
 from zkdash.features.files.snapshots import (
     DIGEST,
     DIGEST_VERSION,

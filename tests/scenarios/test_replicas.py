@@ -20,6 +20,7 @@ from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.services.stores import PostgreSQL
 from tests.support.until import block_until
+from zkdash.cli.program import main
 from zkdash.common.clock import now_ms
 from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS
 
@@ -346,6 +347,43 @@ def test_an_outage_that_postgresql_has_lost_is_recorded_again(
     pair.second.wait_for(lambda: not pair.second.api("/incidents", open=1)["incidents"], 0, "the incident's end")
     # What was sent may be sent again, because PostgreSQL doesn't know it any more.
     pair.second.wait_for(lambda: sink.types("prod")[-1] == "cluster.recovered", 0, "the recovery's notification")
+
+
+def test_two_replicas_continue_with_a_store_that_was_moved_from_sqlite(
+    link: Proxy, sink: HookSink, zkdash: Callable[..., ZkDashProcess], postgresql: PostgreSQL
+) -> None:
+    alone = zkdash(f"prod={link.address}", config=f"{CONFIG}{sink.config()}").start()
+    alone.wait_state("prod", "CONNECTED")
+    link.refuse()
+    alone.wait_for(lambda: sink.types("prod"), 0, "the notification")
+    wait_until_delivered(alone)
+    earlier_ids = [event["id"] for event in alone.events("prod")]
+    alone.sigterm()
+
+    url = postgresql.new_database()
+    assert main(["restore", str(alone.folder / "zkdash.sqlite"), "--store", url]) == 0
+    config = f"{CONFIG}{sink.config()}[store]\nurl = {url}\n"
+    first, second = replicas = [zkdash(f"prod={link.address}", config=config).start() for _ in range(2)]
+    for dash in replicas:
+        dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to know each other")
+    assert [event["id"] for event in second.events("prod")][: len(earlier_ids)] == earlier_ids
+
+    def recover(expected_count: int) -> None:
+        link.heal()
+        first.wait_for(lambda: sink.types("prod").count("cluster.recovered") == expected_count, 0, "the recovery")
+        for dash in replicas:
+            dash.wait_state("prod", "CONNECTED")
+        wait_until_delivered(first)
+        assert sink.types("prod") == ["cluster.lost", "cluster.recovered"] * expected_count
+
+    recover(1)
+    assert len({incident["thread"] for hit in sink.hits for incident in hit.json()["data"]["incidents"]}) == 1
+
+    link.refuse()
+    for dash in replicas:
+        dash.wait_state("prod", "LOST")
+    first.wait_for(lambda: len(sink.types("prod")) > 2, 0, "the notification of the new outage")
+    recover(2)
 
 
 def wait_until_recorded(postgresql: PostgreSQL, pair: Pair) -> None:

@@ -1,4 +1,4 @@
-"""Replace the SQLite database with a backup. Stop zkdash first. For PostgreSQL, use --set-aside, then pg_restore."""
+"""Replace the SQLite database with a backup, or fill an empty PostgreSQL database with it. Stop zkdash first."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from zkdash.cli.backup import add_store_options
 from zkdash.cli.program import Parser, load_config, say
 from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count
 from zkdash.store import Store
 from zkdash.store.backup import database_file, restore
@@ -23,7 +24,7 @@ def parser() -> Parser:
     source = parser.add_mutually_exclusive_group(required=True)
     source.add_argument("file", metavar="FILE", nargs="?", type=Path, help="a file written by zkdash backup")
     source.add_argument(
-        "--set-aside", action="store_true", help="PostgreSQL: move zkdash's tables to a new schema, before pg_restore"
+        "--set-aside", action="store_true", help="PostgreSQL: move zkdash's tables to a new schema, before a restore"
     )
     add_store_options(parser)
     return parser
@@ -31,20 +32,42 @@ def parser() -> Parser:
 
 def run(options: argparse.Namespace) -> int:
     url = load_config(options).store.url
+    store = Store(url)
     if options.set_aside:
-        _set_tables_aside(Store(url))
+        _set_tables_aside(store)
         return 0
 
-    database = database_file(url)
-    report = restore(options.file, database)
-
-    say(f"Restored {database} from {options.file}.")
-    if report.kept_as is not None:
-        say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
-    _report_access(report.access)
-    _report_silences(report.access.silences)
+    if store.is_sqlite:
+        access = _restore_sqlite(options.file, database_file(url))
+    else:
+        access = _fill_postgresql(options.file, store)
+    _report_access(access)
+    _report_silences(access.silences)
     say("Start zkdash now.")
     return 0
+
+
+def _restore_sqlite(backup: Path, database: Path) -> RestoredAccess:
+    report = restore(backup, database)
+
+    say(f"Restored {database} from {backup}.")
+    if report.kept_as is not None:
+        say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
+    return report.access
+
+
+def _fill_postgresql(backup: Path, store: Store) -> RestoredAccess:
+    from zkdash.store.move import move_to_postgresql  # loads asyncpg, which is slow
+
+    with TerminalProgress() as progress:
+        report = asyncio.run(move_to_postgresql(backup, store, progress))
+
+    say(f"Restored {store.where} from {backup}: {count(report.row_count, 'row')}.")
+    if report.adjusted:
+        say("PostgreSQL can't store these as they were, so characters were replaced, keys shortened or numbers capped:")
+    for column, value_count in sorted(report.adjusted.items()):
+        say(f"  {count(value_count, 'value')} of {column}")
+    return report.access
 
 
 def _set_tables_aside(store: Store) -> None:
@@ -55,7 +78,7 @@ def _set_tables_aside(store: Store) -> None:
         say(f"The tables are kept in the schema {kept_in}. Drop it when you no longer need it.")
     else:
         say(f"Nothing was moved: {store.where} has no complete set of zkdash's tables.")
-    say("Run pg_restore now.")
+    say("Run pg_restore or zkdash restore FILE now.")
 
 
 def _report_access(restored_access: RestoredAccess) -> None:

@@ -13,7 +13,7 @@ from zkdash.config import Config
 from zkdash.replicas.replica import Replica, replica_from_row
 from zkdash.store import Store
 from zkdash.store import replicas as rows
-from zkdash.store.errors import StoreUnavailable
+from zkdash.store.errors import EmptyStore, StoreUnavailable
 from zkdash.store.replicas import LEASE_MS
 
 
@@ -21,6 +21,8 @@ async def describe_unwatched_clusters(config: Config) -> str:
     """Return a sentence about the configured clusters that the active replica doesn't watch."""
     try:
         active_replica = await _read_active_replica(config.store.url)
+    except EmptyStore:
+        return "zkdash has no data in this database yet. To bring yours from SQLite, run zkdash restore FILE first"
     except (StartError, StoreUnavailable) as error:
         return f"The running zkdash can't be asked which clusters it watches: {error}"
 

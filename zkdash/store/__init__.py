@@ -38,10 +38,10 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way
 from zkdash.common.tasks import pause_after_work, timeout_while_running
 from zkdash.store import errors, postgresql_restore
-from zkdash.store.errors import StoreUnavailable
+from zkdash.store.errors import EmptyStore, StoreUnavailable
 from zkdash.store.events import take_event_lock
 from zkdash.store.replicas import Lease, begin_event_transaction, execute_unprepared
-from zkdash.store.schema import HEAD, OLDEST, compatibility, metadata, version
+from zkdash.store.schema import HEAD, OLDEST, compatibility, create_tables, version
 from zkdash.store.sqlite_connection import SqliteConnection
 
 if TYPE_CHECKING:
@@ -53,6 +53,7 @@ T = TypeVar("T")
 _BUSY_POLL_INTERVAL_S = 0.05
 _CONNECT_TIMEOUT_S = 5.0
 _COMMAND_TIMEOUT_S = 10.0
+_RESTORE_COMMAND_TIMEOUT_S = 900.0
 _QUEUE_TIMEOUT_S = 30.0
 _CLOSE_TIMEOUT_S = 1.0
 BATCH = 200
@@ -129,22 +130,32 @@ class Store:
         url = async_url(self._configured_url)
         self.where = errors.describe_location(url)
         if url.get_backend_name() == "sqlite" and not await asyncio.to_thread(Path(url.database or "").is_file):
-            raise StartError(f"there is no log yet: {self.where}")
+            raise EmptyStore(f"there is no log yet: {self.where}")
         async with self._close_on_failure(url):
             self._reader = self._create_engine(url, is_for_writing=False)
-            if not await self._has_compatible_tables(self._reader):
-                raise StartError(f"{self.where} was written by another version of zkdash: start this one on it first")
+            if await self._has_compatible_tables(self._reader):
+                return
+            async with self._reader.connect() as connection:
+                if not await connection.run_sync(_has_version_table):
+                    raise EmptyStore(f"there is no log yet: {self.where}")
+            raise StartError(f"{self.where} was written by another version of zkdash: start this one on it first")
 
     async def set_tables_aside(self) -> str:
-        """Prepare a closed PostgreSQL store for `pg_restore`; see `postgresql_restore.py`. Raises StartError."""
+        """Prepare a closed PostgreSQL store for a restore; see `postgresql_restore.py`. Raises StartError."""
+        async with self.begin_restore() as connection:
+            return await postgresql_restore.set_tables_aside(connection, self.where)
+
+    @asynccontextmanager
+    async def begin_restore(self) -> AsyncIterator[AsyncConnection]:
+        """Open a long transaction on a closed PostgreSQL store, during which no zkdash starts. Raises StartError."""
         url = async_url(self._configured_url)
         self.where = errors.describe_location(url)
         async with self._close_on_failure(url):
-            self._writer = self._create_engine(url, is_for_writing=True)
+            self._writer = self._create_engine(url, is_for_writing=True, timeout_s=_RESTORE_COMMAND_TIMEOUT_S)
             async with self._writer.begin() as connection:
-                kept_in = await postgresql_restore.set_tables_aside(connection, self.where)
+                await postgresql_restore.take_restore_lock(connection)
+                yield connection
         await self.close()
-        return kept_in
 
     @asynccontextmanager
     async def _close_on_failure(self, url: URL) -> AsyncIterator[None]:
@@ -279,7 +290,9 @@ class Store:
             raise StoreUnavailable("the store is closed")
         return engine
 
-    def _create_engine(self, url: URL, *, is_for_writing: bool, pool_size: int = 3) -> AsyncEngine:
+    def _create_engine(
+        self, url: URL, *, is_for_writing: bool, pool_size: int = 3, timeout_s: float | None = None
+    ) -> AsyncEngine:
         if url.get_backend_name() == "sqlite":
             engine = create_async_engine(
                 url,
@@ -303,7 +316,7 @@ class Store:
             isolation_level="READ COMMITTED" if is_for_writing else "REPEATABLE READ",
             connect_args={
                 "timeout": _CONNECT_TIMEOUT_S,
-                "command_timeout": _COMMAND_TIMEOUT_S,
+                "command_timeout": timeout_s or _COMMAND_TIMEOUT_S,
                 "server_settings": {"application_name": "zkdash"},
                 "async_creator_fn": self._postgresql.connect,
                 "prepared_statement_cache_size": 500,
@@ -360,22 +373,21 @@ class Store:
                 from zkdash.store.migrations import upgrade  # loads Alembic, which is slow
 
                 await connection.run_sync(upgrade, self.where)
+                await connection.execute(compatibility.delete())
+                await connection.execute(compatibility.insert(), {"oldest": OLDEST})
             else:
                 if not self.is_sqlite:
                     await postgresql_restore.check_nothing_is_set_aside(connection, self.where)
-                await connection.run_sync(metadata.create_all, checkfirst=False)  # never adopts a leftover table
-                await connection.run_sync(version.create)
-                await connection.execute(version.insert(), {"version_num": HEAD})
-            await connection.execute(compatibility.delete())
-            await connection.execute(compatibility.insert(), {"oldest": OLDEST})
+                await create_tables(connection)
 
-    @staticmethod
-    async def _has_compatible_tables(engine: AsyncEngine) -> bool:
+    async def _has_compatible_tables(self, engine: AsyncEngine) -> bool:
         """Return whether this version of zkdash can use the tables without a migration.
 
-        It can also use those of a newer version that only added tables or columns.
+        It can also use those of a newer version that only added tables or columns. Raises StartError during a restore.
         """
         async with engine.connect() as connection:
+            if not self.is_sqlite:
+                await postgresql_restore.check_no_restore_is_running(connection, self.where)
             if not await connection.run_sync(_has_version_table):
                 return False
             stored_version: str = await connection.scalar(select(version)) or ""

@@ -7,18 +7,25 @@ import os
 import shutil
 import sqlite3
 import tempfile
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+
+from sqlalchemy import StaticPool, create_engine
+from sqlalchemy.exc import DBAPIError
 
 from zkdash.common import StartError
 from zkdash.common.files import copy_owner_and_mode
+from zkdash.common.progress import Progress
 from zkdash.store import async_url
+from zkdash.store.errors import explain_error
 from zkdash.store.postgresql_restore import TABLES_OF_EVERY_RELEASE
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
 
-_ONLY_SQLITE_MESSAGE = "zkdash only backs up and restores SQLite. For PostgreSQL, use pg_dump and pg_restore"
+_ONLY_SQLITE_MESSAGE = "zkdash only backs up SQLite. For PostgreSQL, use pg_dump and pg_restore"
 _BUSY_TIMEOUT_S = 5.0
 _PAGES_PER_SYNC = 1000
 """While the system writes a whole copy to the disk at once, zkdash's own commits wait for seconds."""
@@ -87,7 +94,7 @@ def restore(backup: Path, database: Path) -> RestoreReport:
     """
     if backup.resolve() == database:
         raise StartError(f"{backup} is the database itself: choose a backup file")
-    _check_backup(backup)
+    check_backup(backup, may_be_newer=True)
 
     try:
         database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -212,8 +219,38 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
     return sqlite3.connect(f"{path.absolute().as_uri()}?mode={mode}", uri=True, timeout=_BUSY_TIMEOUT_S)
 
 
-def _check_backup(backup: Path) -> None:
-    """Raise StartError unless a file is an undamaged database that this version can open."""
+@contextmanager
+def read_as_current_version(backup: Path, progress: Progress) -> Iterator[sqlite3.Connection]:
+    """Open a snapshot of a backup with today's tables. Bytes that aren't UTF-8 are read as surrogates.
+
+    An older backup is upgraded in a temporary database. That has no name, so nothing is left if the process is killed.
+    """
+    with closing(_connect(backup, _choose_open_mode(backup))) as original, closing(sqlite3.connect("")) as copy:
+        original.text_factory = copy.text_factory = partial(str, encoding="utf-8", errors="surrogateescape")
+        original.execute("BEGIN")
+        if original.execute("SELECT version_num FROM alembic_version").fetchone() == (HEAD,):
+            yield original
+            return
+
+        from zkdash.store.migrations import upgrade  # loads Alembic, which is slow
+
+        def report(_status: int, remaining_pages: int, pages: int) -> None:
+            progress("Upgrading a copy of the backup", 1 - remaining_pages / pages)
+
+        try:
+            original.backup(copy, pages=_PAGES_PER_SYNC, progress=report)
+            with create_engine("sqlite://", creator=lambda: copy, poolclass=StaticPool).begin() as connection:
+                upgrade(connection, str(backup))
+        except (sqlite3.Error, DBAPIError) as error:
+            raise StartError(f"can't upgrade a copy of {backup} in $TMPDIR: {explain_error(error)}") from error
+        yield copy
+
+
+def check_backup(backup: Path, *, may_be_newer: bool) -> None:
+    """Raise StartError unless a file is an undamaged database that this version can open.
+
+    One that `may_be_newer` may have further tables and columns.
+    """
     if not backup.is_file():
         raise StartError(f"backup {backup} not found")
     try:
@@ -229,5 +266,5 @@ def _check_backup(backup: Path) -> None:
         raise StartError(f"{backup} is not a zkdash backup: {error}") from error
     if integrity != "ok":
         raise StartError(f"{backup} is damaged: {integrity}")
-    if min(version, oldest_compatible_version) > HEAD:
+    if version > HEAD and (oldest_compatible_version > HEAD or not may_be_newer):
         raise StartError(f"{backup} was written by a newer zkdash: install that version to restore it")

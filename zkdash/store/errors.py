@@ -10,6 +10,7 @@ from sqlalchemy.engine import URL
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 
+from zkdash.common import StartError
 from zkdash.common.files import read_toml
 
 _KNOWN_ERRORS_BY_ENGINE: dict[str, list[tuple[str, str, str]]] = read_toml(__file__, "errors.toml")
@@ -24,6 +25,10 @@ _MISMATCH_SQLSTATES = {"42P07", "42701", "42710", "42P01", "42703", "42830"}
 
 class StoreUnavailable(Exception):
     """The store can't be read or written. The message gives the reason in one line."""
+
+
+class EmptyStore(StartError):
+    """zkdash hasn't created its tables yet."""
 
 
 def describe_location(url: URL) -> str:

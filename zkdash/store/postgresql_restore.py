@@ -1,4 +1,4 @@
-"""Make room for `pg_restore`, and notice when it hasn't finished.
+"""Make room for `pg_restore` or an SQLite backup, and notice when a restore hasn't finished.
 
 `pg_restore --clean` only replaces what is in the dump. Tables that a later version has added would stay, with rows
 about events that no longer exist.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from sqlalchemy import func, select, text
+from sqlalchemy import func, literal, select, text
 
 from zkdash.common import StartError
 from zkdash.store import schema
@@ -36,6 +36,58 @@ _SELECT_SCHEMA_PREFIX = text("SELECT 'zkdash_replaced_' || left(current_schema()
 _SELECT_LAST_SET_ASIDE = text(
     "SELECT max(nspname::text) FROM pg_namespace WHERE rtrim(nspname, '0123456789') = :prefix"
 )
+_OWN_TABLES = {*schema.metadata.tables, schema.version.name}
+_TABLES_WITH_INITIAL_ROW = {schema.version.name, schema.compatibility.name, schema.feed_identity.name}
+_RESTORE_LOCK_KEY = "726473701, hashtext(current_schema())"
+"""The event lock would also stop the installations in other schemas."""
+_SET_TIMEOUTS_OF_RESTORE = text("""
+    SELECT set_config(name, timeout, true) FROM pg_settings JOIN (VALUES
+        ('statement_timeout', '0'), ('transaction_timeout', '0'),
+        ('idle_in_transaction_session_timeout', '15min'), ('lock_timeout', '10s')
+    ) AS timeouts (name, timeout) USING (name)
+""")
+"""It only sets those that the server has. The transaction is idle while an old backup is upgraded."""
+_ENCODINGS_FOR_ANY_TEXT = ("UTF8", "SQL_ASCII")
+
+
+async def take_restore_lock(connection: Connection) -> None:
+    """Let this transaction take long, and keep other restores and starting replicas out until it ends."""
+    await connection.execute(_SET_TIMEOUTS_OF_RESTORE)
+    await connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({_RESTORE_LOCK_KEY})")
+
+
+async def check_no_restore_is_running(connection: Connection, where: str) -> None:
+    """Raise StartError if another process has called `take_restore_lock`."""
+    is_free = await connection.scalar(text(f"SELECT pg_try_advisory_xact_lock_shared({_RESTORE_LOCK_KEY})"))
+    if is_free is False:  # None if there is no schema
+        raise StartError(f"can't open {where}: zkdash restore is running; try again when it has finished")
+
+
+async def make_room_for_backup(connection: Connection, where: str) -> None:
+    """Drop zkdash's tables if they have no data. Raises StartError if the database can't take an SQLite backup."""
+    encoding = await connection.scalar(select(func.current_setting("server_encoding")))
+    if encoding not in _ENCODINGS_FOR_ANY_TEXT:
+        raise StartError(
+            f"{where} has the encoding {encoding}, which can't store all text: "
+            "create one with CREATE DATABASE NAME ENCODING 'UTF8' TEMPLATE template0"
+        )
+
+    tables = set(await connection.scalars(_SELECT_TABLES)) & _OWN_TABLES
+    if not tables:
+        return
+    if not tables >= TABLES_OF_EVERY_RELEASE:
+        raise StartError(f"{where} already has a table {min(tables)}: give zkdash a database of its own")
+    await _check_replaceable(connection, tables, where)
+
+    names = ", ".join(sorted(tables))
+    await connection.exec_driver_sql(f"LOCK TABLE {names} IN SHARE MODE")  # a replica may be starting
+    for name in sorted(tables - _TABLES_WITH_INITIAL_ROW):
+        if await connection.scalar(select(literal(1)).select_from(schema.metadata.tables[name]).limit(1)):
+            raise StartError(
+                f'{where} already has data: run "zkdash restore --set-aside", which keeps that in another schema, '
+                "and then restore the backup again"
+            )
+    await connection.exec_driver_sql(f"DROP TABLE {names}")
 
 
 async def set_tables_aside(connection: Connection, where: str) -> str:
@@ -46,18 +98,24 @@ async def set_tables_aside(connection: Connection, where: str) -> str:
     tables = set(await connection.scalars(_SELECT_TABLES))
     if not tables >= TABLES_OF_EVERY_RELEASE:
         return ""  # another program may have tables with some of these names
-    if (await connection.scalar(select(schema.version)) or "") > HEAD:
-        raise StartError(f"{where} was written by a newer zkdash: run this command with that version")
-    if schema.replicas.name in tables and await _is_any_replica_running(connection):
-        raise StartError(f"{where} is in use: stop all replicas, wait {LEASE_MS // 1000} s, and try again")
+    await _check_replaceable(connection, tables, where)
 
     prefix = await connection.scalar(_SELECT_SCHEMA_PREFIX)
     quote = connection.dialect.identifier_preparer.quote
     new_schema = quote(f"{prefix}{datetime.now(UTC):%Y%m%d%H%M%S%f}")
     await connection.exec_driver_sql(f"CREATE SCHEMA {new_schema}")
-    for table in sorted(tables & {*schema.metadata.tables, schema.version.name}):
+    for table in sorted(tables & _OWN_TABLES):
         await connection.exec_driver_sql(f"ALTER TABLE {quote(table)} SET SCHEMA {new_schema}")
     return new_schema
+
+
+async def _check_replaceable(connection: Connection, tables: set[str], where: str) -> None:
+    if (await connection.scalar(select(schema.version)) or "") > HEAD:
+        raise StartError(f"{where} was written by a newer zkdash: run this command with that version")
+    if schema.replicas.name in tables and await _is_any_replica_running(connection):
+        raise StartError(
+            f'{where} is in use: stop all replicas, wait {LEASE_MS // 1000} s, and run "zkdash restore --set-aside"'
+        )
 
 
 async def _is_any_replica_running(connection: Connection) -> bool:
@@ -66,12 +124,12 @@ async def _is_any_replica_running(connection: Connection) -> bool:
 
 
 async def check_nothing_is_set_aside(connection: Connection, where: str) -> None:
-    """Raise StartError if a database without tables is waiting for `pg_restore`."""
+    """Raise StartError if a database without tables is waiting for a restore."""
     prefix = await connection.scalar(_SELECT_SCHEMA_PREFIX)
     if kept_in := await connection.scalar(_SELECT_LAST_SET_ASIDE, {"prefix": prefix}):
         raise StartError(
             f"can't open {where}: its tables were moved to the schema {kept_in}, and no backup has been restored; "
-            "run pg_restore, or rename that schema to start without data"
+            "run pg_restore or zkdash restore FILE, or rename that schema to start without data"
         )
 
 

@@ -565,6 +565,14 @@ tokens = Table(
 )
 
 
+async def create_tables(connection: Connection) -> None:
+    """Create the tables of a new database. A leftover table is never adopted."""
+    await connection.run_sync(metadata.create_all, checkfirst=False)
+    await connection.run_sync(version.create)
+    await connection.execute(version.insert(), {"version_num": HEAD})
+    await connection.execute(compatibility.insert(), {"oldest": OLDEST})
+
+
 @sa.event.listens_for(feed_identity, "after_create")
 def _insert_feed_identity(table: Table, connection: sa.Connection, **_details: object) -> None:
     connection.execute(table.insert(), {"namespace": str(uuid.uuid4())})

@@ -35,7 +35,7 @@ config: ""
 # users, for sign_in = basic and users_file = users in config.
 existingSecret: ""
 
-# PostgreSQL instead of SQLite.
+# PostgreSQL instead of SQLite. To keep your data, move it first: see docs/guides/kubernetes.md.
 database:
   # The name of a Secret that contains postgresql://user:password@host/database
   existingSecret: ""

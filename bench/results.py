@@ -29,7 +29,7 @@ Each figure is the median (minimum–maximum) of several runs, in which zkdash a
 `python -m bench.profile NAME` shows where zkdash spends its time in a benchmark.
 """
 MEMORY_HEADING = "\n## Memory under churn\n"
-"""The last section has the figures of `bench.memory`, which `make bench` doesn't run, and leaves as they are."""
+"""From here on are the figures of `bench.memory` and `bench.move`, which `make bench` leaves as they are."""
 
 Figures = dict[str, float]
 """The figures of one run by name."""

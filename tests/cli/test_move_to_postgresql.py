@@ -109,14 +109,14 @@ def test_each_column_has_a_type_that_can_be_moved():
     assert all(_choose_converter(column) for table in schema.metadata.tables.values() for column in table.c)
 
 
-@pytest.mark.parametrize("release", RELEASED)
+@pytest.mark.parametrize("release", [*RELEASED, "current"])
 def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("uuid.uuid4", lambda: "drawn by a migration")
-    backup = unpack(release, tmp_path)
+    backup = unpack(RELEASED[-1] if release == "current" else release, tmp_path)
     upgraded = shutil.copy(backup, tmp_path / "upgraded")
     make_tables(f"sqlite:///{upgraded}")
     tables = list(schema.metadata.tables.values())
-    if release == RELEASED[-1]:  # a table that no release has yet needs its rows in tests/release/rows.py
+    if release == "current":  # a table that no release has yet needs its rows in tests/release/rows.py
         for table in (table for table in tables if not execute(upgraded, select_all(table))):
             for row in ROWS[table.name]:
                 insert(upgraded, table, **row)
@@ -288,6 +288,18 @@ def test_killed_move_leaves_nothing_and_can_be_repeated(step, is_set_aside, targ
 
     assert target.count_tables() == 0
     assert target.restore(backup) == 0
+
+
+def test_lost_connection_is_explained(target, backup):
+    def disconnect(_step, _share_done):
+        target.sql(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+            " WHERE datname = current_database() AND application_name = 'zkdash'"
+        )
+
+    with pytest.raises(StartError, match=r"connection.*; nothing was restored"):
+        asyncio.run(move_to_postgresql(backup, Store(target.url), disconnect))
+    assert target.count_tables() == 0
 
 
 def test_replica_does_not_start_during_a_move_but_one_in_another_schema_does(target, backup, postgresql):

@@ -367,6 +367,7 @@ def test_two_replicas_continue_with_a_store_that_was_moved_from_sqlite(
     for dash in replicas:
         dash.wait_for(lambda dash=dash: knows_both(dash), 0, "both to know each other")
     assert [event["id"] for event in second.events("prod")][: len(earlier_ids)] == earlier_ids
+    second.wait_cause("prod", "never-connected")
 
     def recover(expected_count: int) -> None:
         link.heal()

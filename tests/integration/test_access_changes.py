@@ -187,11 +187,11 @@ async def telling(session: ClientSession, urls: Iterable[str], word: str) -> dic
 def have_heard(listeners: dict[str, Listener], news: str) -> bool:
     """Return whether all listeners that receive events and changes of znodes have received the news.
 
-    A comparison doesn't say what has changed, but offers to compare again.
+    A comparison doesn't say what has changed, but that it's done.
     """
     changed = re.compile("|".join(f"znodes{re.escape(quote(f'/{path}', safe=''))}(%3F|$)" for _, path in PLACES))
     return all(
-        ("again" if "compare" in url else news) in listener.heard
+        ('data-phase="done"' if "compare" in url else news) in listener.heard
         for url, listener in listeners.items()
         if "stream" in url or changed.search(url) or ("compare" in url and 'id="run"' in listener.heard)
     )

@@ -246,7 +246,7 @@ def test_interrupted_usage_reports_progress_and_resumes_or_restarts(scene: Scene
     page = scene.dash.wait_for(failed, 10, "it to fail")
     assert f"Last znode: {wood.root}/doc-" in page.text
     assert "Resume" in page.text
-    assert "Count again" in page.text
+    assert "As of" in page.text
     scene.back()
     for run in ("on", "again"):
         assert scene.dash.get(f"/clusters/far/usage?{urlencode({'path': wood.root, 'run': run})}").status == 303

@@ -54,7 +54,7 @@ OTHERS = (
     "/live?page=/search?name=%26larger=0B%26root={path}",
 )  # fmt: skip
 CHANGING = re.compile(
-    r'"(?:elapsed|at|seen_at|time)":[^,}]+|datetime="[^"]+"|\d\d:\d\d(?::\d\d)?|data-(?:at|now|since)="[^"]+"|'
+    r'"(?:elapsed|as_of|at|seen_at|time)":[^,}]+|datetime="[^"]+"|\d\d:\d\d(?::\d\d)?|data-(?:at|now|since)="[^"]+"|'
     r"at=\d{4}-[0-9A-Z%.:-]+|reference [0-9a-f]+|; (?:<data[^>]*>)?[0-9.,]+(?:</data>)?/s|"
     r'<data value="[0-9.]+">[0-9.]+</data> s\b|[0-9.]+ (?:ms|s)\b'
 )

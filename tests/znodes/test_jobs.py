@@ -23,9 +23,6 @@ class Endless(Job):
             self.increase()
             await asyncio.sleep(0)
 
-    def reset(self) -> None:
-        self.count = 0
-
     def close(self) -> None:
         self.closed = True
 
@@ -80,10 +77,22 @@ async def test_finished_job_is_kept_and_can_be_repeated() -> None:
     assert (job.phase, job.count) == (Phase.DONE, 5)
     job.start()
     assert job.phase is Phase.DONE
-    job.most = 7
-    jobs.restart_if_ended("a")
-    await job.wait_until_ended()
-    assert job.count == 7
+    jobs.start_anew("a", lambda: Endless(7))
+    repeated = jobs.find_or_start("a", Endless)
+    await repeated.wait_until_ended()
+    assert (repeated.count, job.closed) == (7, True)
+    await jobs.stop()
+
+
+async def test_replaced_job_lasts_until_its_last_viewer_leaves() -> None:
+    jobs = Jobs()
+    with jobs.viewing("a", Endless) as old:
+        jobs.start_anew("a", Endless)
+        new = jobs.find_or_start("a", Endless)
+        await until(lambda: new.count > 10)
+        assert (old is new, old.phase, old.closed) == (False, Phase.RUNNING, False)
+    await until(lambda: old.closed)
+    assert (old.phase, new.phase) == (Phase.STOPPED, Phase.RUNNING)
     await jobs.stop()
 
 

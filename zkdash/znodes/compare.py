@@ -162,9 +162,6 @@ class CompareJob(Job):
         self._ignored_path_matchers = [
             compile_name_matcher(pattern, MatchMode.GLOB, case_sensitive=True) for pattern in rules.paths
         ]
-        self._clear_results()
-
-    def _clear_results(self) -> None:
         self._reset_sides()
         self.counts = Counts()
         self.records = ResultFile()
@@ -184,10 +181,6 @@ class CompareJob(Job):
     def can_recover(self) -> bool:
         are_both_connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
         return self.phase is Phase.FAILED and self._is_disconnected and are_both_connected
-
-    def reset(self) -> None:
-        self.records.close()
-        self._clear_results()
 
     def close(self) -> None:
         self.records.close()

@@ -53,7 +53,7 @@ class Phase(enum.StrEnum):
 class Job(Version, ABC):
     """A background job. Its number increases when there is something new to show.
 
-    `began_at` and `ended_at` are UTC ms; `trouble` says why it failed.
+    `began_at` and `ended_at` are UTC ms; `trouble` says why it failed. No result is older than `began_at`.
     """
 
     def __init__(self) -> None:
@@ -77,10 +77,6 @@ class Job(Version, ABC):
     def can_recover(self) -> bool:
         """Whether the job failed and can now continue because the cause has been resolved."""
         return False
-
-    @abstractmethod
-    def reset(self) -> None:
-        """Delete the results, so that the job can start over."""
 
     @abstractmethod
     def close(self) -> None:
@@ -179,6 +175,9 @@ class Jobs:
         job.viewers -= 1
         if job.viewers:
             return
+        if self._job_by_key.get(key) is not job:
+            add_task(self._cleanup_tasks, _stop_and_close(job))
+            return
         if job.stop_after_last_viewer:
             add_task(self._cleanup_tasks, job.stop())
         self._start_grace_timer(key, job)
@@ -202,14 +201,15 @@ class Jobs:
         if not job.viewers:
             add_task(self._cleanup_tasks, job.stop())
 
-    def restart_if_ended(self, key: Hashable) -> None:
-        """Restart a finished job for all its viewers."""
-        job = self._job_by_key.get(key)
-        if job is not None and job.phase.ended:
-            job.reset()
-            job.phase = Phase.WAITING
-            job.began_at = now_ms()
-            job.start()
+    def start_anew(self, key: Hashable, create_job: Callable[[], Job]) -> None:
+        """Replace the job for `key`. The old one wakes its viewers, and lasts until the last of them has left."""
+        old_job = self._job_by_key.get(key)
+        if old_job is not None and old_job.viewers:
+            del self._job_by_key[key]
+            old_job.notify_viewers()
+        elif old_job is not None:
+            self._forget(key)
+        self.find_or_start(key, create_job)
 
     def wake_viewers(self) -> None:
         """Wake up all callers that wait for a change of any job."""
@@ -347,9 +347,6 @@ class CrawlJob(Job):
         if self.phase is not Phase.FAILED:
             return False
         return any(crawl.is_disconnected and crawl.cluster.status.state is State.CONNECTED for crawl in self.parts)
-
-    def reset(self) -> None:
-        self.parts = tuple(ClusterCrawl(crawl.cluster, crawl.root) for crawl in self.parts)
 
     async def process_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
         """Process a batch."""

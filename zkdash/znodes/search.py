@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.common.clock import now_ms
 from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
@@ -284,13 +283,6 @@ class SearchJob(CrawlJob):
         self.hits = ResultFile()
         self.decompressed_bytes = 0
         self._matcher = Matcher(search, self.began_at)
-
-    def reset(self) -> None:
-        super().reset()
-        self.hits.close()
-        self.hits = ResultFile()
-        self.decompressed_bytes = 0
-        self._matcher = Matcher(self.search, now_ms())
 
     async def process_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
         matcher = self._matcher

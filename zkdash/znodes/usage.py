@@ -61,10 +61,6 @@ class UsageJob(CrawlJob):
         super().__init__((cluster,), root, data=True)
         self.usage = Usage(root)
 
-    def reset(self) -> None:
-        super().reset()
-        self.usage = Usage(self.root)
-
     def close(self) -> None:
         """Do nothing."""
 

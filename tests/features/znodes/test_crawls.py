@@ -26,9 +26,6 @@ class Harmful(Job):
         self.runs += 1
         raise ConnectionError
 
-    def reset(self) -> None:
-        pass
-
     def close(self) -> None:
         pass
 

@@ -214,9 +214,23 @@ def _prefill_side(side: TypedSide, opposite: TypedSide, cluster_names: Sequence[
     )
 
 
+def _list_clusters(fields: ValuesByField, clusters: VisibleClusters) -> dict[str, str]:
+    """Return the labels of the clusters that the form offers, by name."""
+    requested_names = [side.cluster for side in read_typed_sides(fields, cluster_names=()).values()]
+    return {cluster.name: cluster.label for cluster in clusters.list_with_past_moments(requested_names)}
+
+
+def _join_sides(sides: Mapping[str, TypedSide]) -> dict[str, list[str]]:
+    """Return the complete sides as fields: "prod:/a"."""
+    return {field: [f"{side.cluster}:{side.path}"] for field, side in sides.items() if side.cluster and side.path}
+
+
 def parse_request(request: web.Request) -> CompareQuery | None:
     """Return the query in the URL of an open page."""
-    query, _ = parse_fields(Query(request).fields(), visible_to(request).clusters)
+    clusters = visible_to(request).clusters
+    fields = Query(request).fields()
+    sides = read_typed_sides(fields, list(_list_clusters(fields, clusters)))
+    query, _ = parse_fields(fields | _join_sides(sides), clusters)
     return query
 
 
@@ -224,14 +238,10 @@ async def show_comparison(request: web.Request) -> web.StreamResponse:
     """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&page=&run= (see run_page_crawl)"""
     clusters = visible_to(request).clusters
     fields = Query(request, (*FORM_FIELDS, *CLUSTER_FIELD_BY_SIDE.values(), "page", "run")).fields()
-    requested_names = [side.cluster for side in read_typed_sides(fields, cluster_names=()).values()]
-    clusters_and_past_moments = clusters.list_with_past_moments(requested_names)
-    label_by_cluster = {cluster.name: cluster.label for cluster in clusters_and_past_moments}
+    label_by_cluster = _list_clusters(fields, clusters)
 
     sides = read_typed_sides(fields, list(label_by_cluster))
-    for field, side in sides.items():
-        if side.cluster and side.path:
-            fields[field] = [f"{side.cluster}:{side.path}"]
+    fields |= _join_sides(sides)
     query, problems = parse_fields(fields, clusters)
 
     return render(

@@ -12,9 +12,11 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.bus import Subscriber
+from zkdash.common.clock import now_ms
 from zkdash.features.znodes.view import NOT_LIVE
-from zkdash.web.core import Dashboard, Live, SitePart
+from zkdash.web.core import Dashboard, Live, SitePart, urls
 from zkdash.web.core.elements import is_live_update
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.znodes.jobs import J, Job, Jobs, ResultFile
 from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
@@ -23,6 +25,8 @@ STOP_TIMEOUT_S = 0.5
 MIN_UPDATE_INTERVAL_S = 0.2
 FIRST_RESULTS_TIMEOUT_S = 0.15
 """Results that are available within this time are part of the first response."""
+MAX_RESULT_AGE_MS = 10_000
+"""How long the API and snapshots reuse results, so that a script that polls doesn't keep a server busy."""
 MAX_NUMBER_DIGITS = 9
 MAX_AUTOMATIC_RESUMES = 3
 """How often a crawl on an open page continues by itself after an outage, in case it causes the outages."""
@@ -53,7 +57,8 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
 
     That's its job, its elements, and whether to reload without scripts. The parameter `run` of its URL
     controls the job: "stop" stops it unless others are viewing it, "on" continues a failed or stopped one, and
-    "again" starts over. There is no job without a query, or if it was stopped and its results have expired.
+    "again", which forms send, starts over. There is no job without a query, or if it was stopped and its results have
+    expired.
     """
     if query is None:
         return CONTEXT_WITHOUT_JOB
@@ -67,26 +72,44 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
     if action == "stop":
         return await _stop_crawl(jobs, query)
     if action == "again":
-        jobs.restart_if_ended(query.key)
-        raise web.HTTPSeeOther(query.url())
+        jobs.start_anew(query.key, query.create_job)
+        raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "on":  # go on after a failure or a stop
         if (interrupted_job := jobs.find(query.key)) is not None:
             interrupted_job.start()
         raise web.HTTPSeeOther(query.url())
 
-    job = jobs.find_or_start(query.key, query.create_job)
-    await _wait_for_end(job, FIRST_RESULTS_TIMEOUT_S)
-    return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
+    # A snapshot has fewer permissions than its creator, and so a job of its own, which no form starts over.
+    if is_for_share_link(request) and is_outdated(jobs.find(query.key)):
+        jobs.start_anew(query.key, query.create_job)
+
+    with jobs.viewing(query.key, query.create_job) as job:
+        await _wait_for_end(job, FIRST_RESULTS_TIMEOUT_S)
+        return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
+
+
+def _build_url_without_action(request: web.Request) -> str:
+    """Return the URL that can be reloaded and passed on. Unlike a query's own, it doesn't spell out all clusters."""
+    fields = Query(request).fields() | {"run": []}
+    return urls.with_query(urls.url_for(urls.path_without_base(request)), fields)
+
+
+def is_outdated(job: Job | None) -> bool:
+    """Return whether a job ended too long ago for its results to pass for the present."""
+    if job is None or job.ended_at is None or job.was_abandoned or job.can_recover:
+        return False
+    return now_ms() - job.ended_at > MAX_RESULT_AGE_MS
 
 
 async def _stop_crawl(jobs: Jobs, query: CrawlQuery[J]) -> Mapping[str, Any]:
     """Stop a crawl, and return the context of a page that isn't live, because that would keep the crawl running."""
     jobs.stop_unless_viewed(query.key)
-    job = jobs.find(query.key)
+    if (stopping_job := jobs.find(query.key)) is not None:
+        await _wait_for_end(stopping_job, STOP_TIMEOUT_S)
+
+    job = jobs.find(query.key)  # somebody may have started over in the meantime
     if job is None:
         return CONTEXT_WITHOUT_JOB
-
-    await _wait_for_end(job, STOP_TIMEOUT_S)
     return {"job": job, "elements": query.render_elements(cast(J, job)), "refresh": False, "live_page": NOT_LIVE}
 
 
@@ -141,16 +164,16 @@ class Crawls(SitePart):
 def build_live_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None]) -> Live:
     """Return when to render a crawl's page again. `parse_query` reads the query in its URL."""
 
-    def has_job_key(request: web.Request, key: Hashable) -> bool:
+    def shows_job(request: web.Request, job: Job) -> bool:
         query = parse_query(request)
-        return query is not None and query.key == key
+        return query is not None and request.app[CRAWLS].jobs.find(query.key) is job
 
     async def follow(request: web.Request) -> AsyncGenerator[None, None]:
         resume_count = 0
-        # Reloading the configuration may change the page's clusters, and with them its job.
+        # The page's job changes when somebody starts over, or when a reload of the configuration changes its clusters.
         while (query := parse_query(request)) is not None:
             with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
-                while has_job_key(request, query.key):
+                while shows_job(request, job):
                     if job.can_recover and resume_count < MAX_AUTOMATIC_RESUMES:
                         resume_count += 1
                         job.start()

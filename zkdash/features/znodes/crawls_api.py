@@ -10,11 +10,10 @@ from typing import Annotated, Literal
 import orjson
 from aiohttp import web
 
-from zkdash.common.clock import now_ms
 from zkdash.features.znodes import compare as compare_page
 from zkdash.features.znodes import search as search_page
 from zkdash.features.znodes import usage as usage_page
-from zkdash.features.znodes.crawls import CRAWLS
+from zkdash.features.znodes.crawls import CRAWLS, is_outdated
 from zkdash.web.api import Fields, Flag, Keywords, PathParameters, Rounded, ZnodePath, get
 from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
@@ -29,8 +28,6 @@ from zkdash.zookeeper import paths
 MAX_RECORDS_PER_WRITE = 1000
 DISCONNECT_POLL_INTERVAL_S = 1.0
 """How soon a disconnected client is noticed while there are no results."""
-MAX_RESULT_AGE_MS = 10_000
-"""How long results are reused, so that a script that polls doesn't keep a server busy."""
 JSON_LINES = "application/x-ndjson"
 Ended = Literal["done", "failed", "stopped"]
 
@@ -95,6 +92,7 @@ class SearchResult(Fields):
 
     phase: done: everything was searched. failed and stopped: matches may be missing.
     trouble: Why it failed; empty if it didn't fail.
+    as_of: When the search began, in milliseconds since 1970. Later changes may be missing.
     results: The number of matches.
     unopened: The number of compressed values that were skipped, or searched only in part: decompressing failed or
         reached a size limit.
@@ -104,6 +102,7 @@ class SearchResult(Fields):
     """
 
     phase: Ended
+    as_of: int
     results: int
     unopened: int
     masked: int
@@ -190,6 +189,7 @@ class CompareResult(Fields, source=Counts):
 
     phase: done: everything was compared. failed and stopped: differences may be missing.
     trouble: Why it failed; empty if it didn't fail.
+    as_of: When the comparison began, in milliseconds since 1970. Later changes may be missing.
     added: The number of znodes that are only in the right subtree.
     removed: The number of znodes that are only in the left subtree.
     changed: The number of znodes with different data, ACLs, types or next sequence numbers.
@@ -202,6 +202,7 @@ class CompareResult(Fields, source=Counts):
     """
 
     phase: Ended
+    as_of: int
     left: CrawlOfCluster
     right: CrawlOfCluster
 
@@ -242,6 +243,7 @@ class UsageJson(UsageOfSubtree):
     """The size of a subtree, and what takes the most space. If `end.phase` isn't done, the numbers are too low.
 
     path: The path of the subtree's root.
+    as_of: When the count began, in milliseconds since 1970. Later changes may be missing.
     children: The children whose subtrees have the most data, largest first.
     most_data: The znodes with the most data.
     most_children: The znodes with the most children.
@@ -249,6 +251,7 @@ class UsageJson(UsageOfSubtree):
     end: How the crawl ended.
     """
 
+    as_of: int
     children: list[UsageOfChild]
     most_data: list[TopZnode]
     most_children: list[TopZnode]
@@ -327,7 +330,7 @@ async def search(request: web.Request) -> web.StreamResponse:
         )
 
     with _view_current_job(request, query.key, query.create_job) as job:
-        return await stream(request, JSON_LINES, _stream_results(job, lambda: job.hits, lambda: summarize_search(job)))
+        return await stream(request, JSON_LINES, _stream_results(job, job.hits, lambda: summarize_search(job)))
 
 
 @get(
@@ -353,30 +356,28 @@ async def compare(request: web.Request) -> web.StreamResponse:
         raise web.HTTPBadRequest(text=" ".join(problems.values()) or usage_hint)
 
     with _view_current_job(request, query.key, query.create_job) as job:
-        return await stream(
-            request, JSON_LINES, _stream_results(job, lambda: job.records, lambda: summarize_comparison(job))
-        )
+        return await stream(request, JSON_LINES, _stream_results(job, job.records, lambda: summarize_comparison(job)))
 
 
 def _view_current_job(request: web.Request, key: Hashable, create_job: Callable[[], J]) -> AbstractContextManager[J]:
-    """Open a job, and read again if its results are old: unlike a page, a response doesn't show their age."""
+    """Open a job, and read again if its results are old."""
     jobs = request.app[CRAWLS].jobs
     job = jobs.find(key)
-    if job is not None and _is_outdated(job):
+    if job is not None and is_outdated(job):
         if job.viewers:  # they keep their results
             return _view_current_job(request, ("again", key), create_job)
-        jobs.restart_if_ended(key)
+        jobs.start_anew(key, create_job)
     return jobs.viewing(key, create_job)
-
-
-def _is_outdated(job: Job) -> bool:
-    will_continue = job.was_abandoned or job.can_recover
-    return job.ended_at is not None and not will_continue and now_ms() - job.ended_at > MAX_RESULT_AGE_MS
 
 
 def summarize_comparison(job: CompareJob) -> CompareResult:
     return CompareResult.from_object(
-        job.counts, phase=job.phase, trouble=job.trouble, left=crawl_to_json(job.left), right=crawl_to_json(job.right)
+        job.counts,
+        phase=job.phase,
+        trouble=job.trouble,
+        as_of=job.began_at,
+        left=crawl_to_json(job.left),
+        right=crawl_to_json(job.right),
     )
 
 
@@ -414,6 +415,7 @@ async def get_usage(request: web.Request) -> UsageJson:
     return UsageJson.from_object(
         usage.total,
         path=usage.root,
+        as_of=job.began_at,
         children=usage.find_largest_children(),
         most_data=_ranking_to_json(usage.data_ranking.list_largest_first()),
         most_children=_ranking_to_json(usage.children_ranking.list_largest_first()),
@@ -427,7 +429,7 @@ def _ranking_to_json(amounts_and_paths: list[tuple[int, str]]) -> list[TopZnode]
 
 
 async def _stream_results(
-    job: Job, get_results: Callable[[], ResultFile], summarize: Callable[[], SearchResult | CompareResult]
+    job: Job, results: ResultFile, summarize: Callable[[], SearchResult | CompareResult]
 ) -> AsyncGenerator[bytes, None]:
     """Yield a job's results until it ends, and b"" in between, so that a client's disconnection is noticed."""
     sent_count = 0
@@ -435,9 +437,10 @@ async def _stream_results(
         yield b""  # so that a client's disconnection is noticed
         sent_version = job.number
         has_ended = job.phase.ended
-        while sent_count < len(get_results()):
-            yield get_results().read_lines(sent_count, MAX_RECORDS_PER_WRITE)
-            sent_count = min(len(get_results()), sent_count + MAX_RECORDS_PER_WRITE)
+        while sent_count < len(results):
+            count = min(len(results) - sent_count, MAX_RECORDS_PER_WRITE)
+            yield results.read_lines(sent_count, count)
+            sent_count += count
         if has_ended:
             break
         await job.wait_for_change(sent_version, DISCONNECT_POLL_INTERVAL_S)
@@ -449,6 +452,7 @@ def summarize_search(job: SearchJob) -> SearchResult:
     """Return how a search ended."""
     return SearchResult.from_object(
         job,
+        as_of=job.began_at,
         results=len(job.hits),
         unopened=sum(crawl.unopened for crawl in job.parts),
         masked=sum(crawl.masked for crawl in job.parts),

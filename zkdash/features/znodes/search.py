@@ -76,7 +76,7 @@ class SearchQuery:
             changes["name"], changes["name_as"] = pattern
         if search.data_as is MatchMode.TEXT and (pattern := read_as_pattern(search.data, allows_glob=False)):
             changes["data"], changes["data_as"] = pattern
-        return self.url(page=None, **changes) if changes else ""
+        return self.url(page=None, run="again", **changes) if changes else ""
 
     def render_elements(self, job: SearchJob) -> Mapping[str, Markup]:
         hits, paging_context = read_result_page(job.hits, self.page, PAGE_SIZE)

@@ -93,6 +93,9 @@ def test_settings_that_work_reach_asab_without_a_warning(configured):
     [
         (f"[web]\nwithout_sign_in = anyone may look\n{SIGN_IN}", "a [view:NAME] with clusters = * and paths = /"),
         ("[access]\nanonymous = yes", "[view:NAME]"),
+        ("[status:shop]\nclusters = *\npassword = a-long-password", "a team view can have one"),
+        ("[status:shop]\nclusters = *\nhost = status.example.com", "status-pages.md#its-own-host-name"),
+        ("[status:shop]\nclusters = *\nhostname = status.example.com", "status-pages.md#its-own-host-name"),
         ("[access]\nsign_in = LDAP", "write oidc, and put a provider"),
         ("[access]\nuser = ada", "zkdash user add NAME"),
         ("[auth]\nenabled = yes", "[access] sign_in"),

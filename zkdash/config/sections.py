@@ -115,6 +115,12 @@ _ADVICE_BY_OTHER_KEY = {
         "user|username|password": "write sign_in = basic and users_file = FILE, then run: zkdash user add NAME -c FILE",
         "anonymous|guests?|public": "a [view:NAME] needs no sign-in; see docs/guides/sharing.md",
     },
+    "status:NAME": {
+        "password.*|passphrase|secret|auth": "a status page has no password, but a team view can have one; "
+        "see docs/guides/status-pages.md#a-password",
+        "hosts?|host_?name|(?:custom_)?domains?|cname|(?:public_)?url": "a proxy can serve the page under its own "
+        "host name; see docs/guides/status-pages.md#its-own-host-name",
+    },
     "store": {"path|file|database": "write url = sqlite:///zkdash.sqlite"},
     "alert:NAME": {
         "to|e?mail(?:_to)?|recipients?|smtp.*": f"write {alerts.MAIL_LINE}",

@@ -51,7 +51,13 @@ async def site(running: Site, monkeypatch: pytest.MonkeyPatch) -> Site:
 async def test_public_urls_name_neither_the_database_nor_other_clusters(site: Site, has_sign_in: bool) -> None:
     link = await share(site, "/?q=acme")
     site.platform.access.person = None if has_sign_in else Door.person
-    status_urls = ("/status/shop", "/status/shop/badge.svg", "/status/shop/feed.atom", "/status/unknown")
+    status_urls = (
+        "/status/shop",
+        "/status/shop/badge.svg",
+        "/status/shop/feed.atom",
+        "/status/shop/status.json",
+        "/status/unknown",
+    )
     with away(site.platform.store, STORE_ERROR):
         await site.text(link, 503)
         for url in (link, f"{link}/live", f"{link}/unknown", *status_urls, "/static/1/none", "/healthz", "/readyz"):

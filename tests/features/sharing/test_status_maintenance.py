@@ -28,7 +28,7 @@ from zkdash.store.queries import update_rows
 
 ATOM = "{http://www.w3.org/2005/Atom}"
 MESSAGE = "We are <b>upgrading</b>."
-URLS = ("/status/shop", "/status/shop/feed.atom", "/status/shop/badge.svg")
+URLS = ("/status/shop", "/status/shop/feed.atom", "/status/shop/badge.svg", "/status/shop/status.json")
 
 
 @pytest.fixture
@@ -120,7 +120,7 @@ async def test_ordinary_silence_and_maintenance_of_other_clusters_appear_nowhere
     await plan(site, is_maintenance=False, public_message="", reason="upgrading")
     await plan(site, clusters=("secret",))
 
-    await assert_nowhere(site, r"upgrading|(?<!day-)(?<!-)[mM]aintenance")
+    await assert_nowhere(site, r'upgrading|(?<!day-)(?<!-)[mM]aintenance(?!": \[\])')
 
 
 async def test_maintenance_of_one_server_is_announced_but_hides_nothing(site: Site) -> None:

@@ -122,6 +122,13 @@ class PublicIncident:
         return "This was planned maintenance" if self.excused.kind is OutageKind.PLANNED else "This was not an outage"
 
     @property
+    def current_title(self) -> str:
+        """Its heading while it's ongoing: "Orders is down"."""
+        if self.trouble is not None and self.trouble.has_impact:
+            return f"{self.label} is {self.trouble.condition}"
+        return f"{self.label}: {self.description}"
+
+    @property
     def opened_at(self) -> int:
         if self.trouble is not None:
             return self.trouble.opened_at

@@ -1,4 +1,4 @@
-"""Public status pages, badges and feeds: GET /status/{page}."""
+"""Public status pages, with their badges, feeds and JSON: GET /status/{page}."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from zkdash.features.notes.model import NOTES_CHANGED
 from zkdash.features.sharing.feed_ids import FeedIds, read_feed_ids
 from zkdash.features.sharing.status_content import StatusPage, build_status_page, describe_level
 from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
+from zkdash.features.sharing.status_json import format_status_json
 from zkdash.status.model import Level
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
@@ -29,7 +30,7 @@ from zkdash.web.core.words import LEVEL_SYMBOLS
 
 STATUS_TTL_S = 5.0
 PUBLIC_CACHE_CONTROL = "public, max-age=30"
-BADGE_AND_FEED_SUFFIXES = (".svg", ".atom")
+SUFFIXES_FOR_PROGRAMS = ("/badge.svg", "/feed.atom", "/status.json")
 BADGE_CHARACTER_PX = 6.6
 BADGE_PADDING_PX = 6.0
 BADGE_COLOURS: Mapping[Level, str] = {
@@ -43,10 +44,11 @@ UNKNOWN_COLOUR = "#5b5b64"
 
 @dataclass(frozen=True, slots=True)
 class CachedStatus:
-    """A status page's content, and its HTML, which is rendered once for all readers."""
+    """A status page's content, and its HTML and JSON, which are rendered once for all readers."""
 
     content: StatusPage
     html: str
+    json: str
     feed_ids: FeedIds
 
 
@@ -128,6 +130,17 @@ async def show_feed(request: web.Request) -> web.Response:
     return _build_response(xml, "application/atom+xml", status.config)
 
 
+async def show_json(request: web.Request) -> web.Response:
+    """GET /status/{page}/status.json"""
+    check_for_unknown_parameters(request)
+    status = await _require_status_page(request)
+
+    response = _build_response(status.json, "application/json", status.content.config)
+    if status.content.config.public:
+        response.headers["Access-Control-Allow-Origin"] = "*"
+    return response
+
+
 async def _require_status_page(request: web.Request) -> CachedStatus:
     """Return the status page in the URL. Raises 404.
 
@@ -138,7 +151,7 @@ async def _require_status_page(request: web.Request) -> CachedStatus:
 
     is_public = config is not None and config.public
     if current_person(request) is None and not is_public:
-        if request.path.endswith(BADGE_AND_FEED_SUFFIXES):
+        if request.path.endswith(SUFFIXES_FOR_PROGRAMS):
             raise web.HTTPUnauthorized(text=SIGN_IN_MESSAGE)
         raise sign_in_required(request)
 
@@ -168,7 +181,7 @@ async def _build_and_render(
     html = await asyncio.to_thread(
         fragment, "sharing/status.html", status=content, symbols=LEVEL_SYMBOLS, days=DAYS, days_on_phones=DAYS_ON_PHONES
     )
-    return CachedStatus(content, html, await read_feed_ids(dashboard.store))
+    return CachedStatus(content, html, format_status_json(content), await read_feed_ids(dashboard.store))
 
 
 def _build_response(text: str, content_type: str, config: StatusConfig) -> web.Response:

@@ -31,6 +31,10 @@ _STATE_BY_LEVEL = {
     Level.CRITICAL: "Major outage",
     Level.MAINTENANCE: "Under maintenance",
 }
+_HEADLINE_BY_LEVEL = _STATE_BY_LEVEL | {
+    Level.OK: "All systems operational",
+    Level.MAINTENANCE: "Maintenance in progress",
+}
 
 _EXPECTED_LEVELS = (Level.OK, Level.MAINTENANCE)
 
@@ -84,17 +88,14 @@ class StatusPage:
         return min((service.level for service in self.services), key=lambda level: level.rank, default=Level.UNKNOWN)
 
     @property
-    def headline(self) -> str:
-        if self.level is Level.OK:
-            return "All systems operational"
-        if self.level is Level.WARNING:
-            return "Partial outage"
-        if self.level is Level.MAINTENANCE:
-            return "Maintenance in progress"
-        if self.level is not Level.CRITICAL:
-            return "Status unknown"
+    def headline_level(self) -> Level:
+        """The same, but an outage is only major if everything is down."""
         is_everything_down = all(service.level is Level.CRITICAL for service in self.services)
-        return "Major outage" if is_everything_down else "Partial outage"
+        return Level.WARNING if self.level is Level.CRITICAL and not is_everything_down else self.level
+
+    @property
+    def headline(self) -> str:
+        return _HEADLINE_BY_LEVEL.get(self.headline_level, "Status unknown")
 
     @property
     def summary(self) -> str:

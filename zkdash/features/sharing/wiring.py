@@ -54,6 +54,7 @@ def setup(app: App) -> None:
     site.add_page("/status/{page}", status.show_page, RequiredRole.NOTHING)
     site.add_resource("/status/{page}/badge.svg", status.show_badge, RequiredRole.NOTHING)
     site.add_resource("/status/{page}/feed.atom", status.show_feed, RequiredRole.NOTHING)
+    site.add_resource("/status/{page}/status.json", status.show_json, RequiredRole.NOTHING)
 
     menus.add(
         Menu.MAIN,

@@ -53,6 +53,7 @@ function openParentPage() {
 
 function focusFilterOrGo() {
   const filter = document.querySelector('[data-key="/"]');
+  filter?.closest("details")?.setAttribute("open", "");
   if (filter) filter.focus();
   else openGo();
 }

@@ -62,9 +62,11 @@ def test_metrics_of_a_server_are_filtered_while_typing(
     watched: ZkDashProcess, servers: Ensemble, same_page: Page
 ) -> None:
     same_page.goto(watched.url(ENSEMBLE_PAGES["server"].format(server=servers.servers[0].address)))
+    expect(same_page.locator("#metrics")).to_be_hidden()
+    same_page.keyboard.press("/")  # it unfolds the metrics
+    expect(same_page.get_by_role("searchbox", name="Filter metrics")).to_be_focused()
     for width in WIDTHS:
         assert spills(same_page, width) == [], width
-    same_page.get_by_role("searchbox", name="Filter metrics").focus()
     same_page.keyboard.type("latency")
     expect(same_page.locator("#metrics .metric").filter(visible=True).first).to_contain_text("latency")
     expect(same_page.locator("#metrics").get_by_text("znode_count", exact=True)).to_be_hidden()
@@ -127,13 +129,24 @@ def test_dragging_zooms_by_changing_the_url_and_back_returns(watched: ZkDashProc
     expect(page).to_have_url(re.compile("range=15m$"))
 
 
-def test_row_of_a_killed_server_changes_without_a_reload(watched: ZkDashProcess, servers: Ensemble, page: Page) -> None:
+def test_pages_of_a_killed_server_update_themselves(watched: ZkDashProcess, servers: Ensemble, page: Page) -> None:
     victim: ZooKeeperServer = block_until(servers.followers, "a follower")[0]
     open_live(page, watched, "/clusters/orders")
     row = page.locator("#servers tr").filter(has_text=victim.address)
     expect(row).to_have_attribute("data-state", "serving")
+    own_page = page.context.new_page()
+    open_live(own_page, watched, ENSEMBLE_PAGES["server"].format(server=victim.address) + "#causes")
+    expect(own_page.locator("#server-state")).to_contain_text("Follower for")
     victim.kill()
     expect(row).to_have_attribute("data-state", "down")
     expect(page.locator("#verdict [data-health]")).not_to_have_attribute("data-health", "healthy")
     expect(page.locator('#servers tr[data-state="serving"]')).to_have_count(2)
     assert never_reloaded(page)
+
+    expect(own_page.locator("#server-state")).to_contain_text(re.compile(r"server\.\d down for"))
+    expect(own_page.locator("#now-znode_count")).to_contain_text(re.compile(r"\d+ last known"))
+    expect(own_page.locator("#server")).to_contain_text("zxid 0x")
+    expect(own_page.locator("#causes")).to_be_visible()
+    assert never_reloaded(own_page)
+    assert violations(own_page) == {}
+    own_page.close()

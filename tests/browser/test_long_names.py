@@ -120,7 +120,7 @@ def test_other_pages_show_no_long_names(site: ZkDashProcess, path: str) -> None:
     [
         ("/clusters/far", "#servers .short", HOST),
         ("/clusters/far", "#verdict .short", ""),
-        (f"/clusters/far/servers/{quote(HOST, safe='')}", "h1 .short", HOST),
+        (f"/clusters/far/servers/{quote(HOST, safe='')}", "h1 .server-top__address .short", HOST),
         (f"/clusters/prod/count?path={PATH}", "h2 .short", PATH),
         ("/components", ".piece .short", ""),
     ],

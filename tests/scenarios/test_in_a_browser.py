@@ -123,12 +123,13 @@ def test_metrics_are_filtered_and_holders_found_without_javascript(
     site: ZkDashProcess, ada: Page, tree_of_file: Tree, root_client: KazooClient
 ) -> None:
     held = tree_of_file.make("/held", ephemeral=True)
-    ada.goto(site.url(f"/clusters/prod/servers/{tree_of_file.server.address}"))
+    ada.goto(site.url(f"/clusters/prod/servers/{tree_of_file.server.address}#metrics"))
     other = ada.locator("#metrics").get_by_text("znode_count", exact=True)
     expect(other).to_be_visible()  # zkdash has queried the server
     session = ada.context.new_cdp_session(ada)
     session.send("Emulation.setScriptExecutionDisabled", {"value": True})
-    ada.reload()
+    ada.goto(ada.url.removesuffix("#metrics"))
+    ada.locator("#server-metrics > summary").click()
     ada.get_by_role("searchbox", name="Filter metrics").fill("latency")
     ada.get_by_role("button", name="Apply").click()
     expect(ada).to_have_url(re.compile("q=latency"))

@@ -243,6 +243,7 @@ class EnsembleProber:
             samples=shift_samples(self.status.samples),
             full_samples=shift_samples(self.status.full_samples),
             first_full_samples=shift_samples(self.status.first_full_samples),
+            last_serving_samples=shift_samples(self.status.last_serving_samples),
             restarts=shift_timestamps(self.status.restarts),
             last_unavailable_at=shift_timestamps(self.status.last_unavailable_at),
         )
@@ -368,6 +369,9 @@ class EnsembleProber:
             servers=servers,
             samples={name: sample for name, sample in self.status.samples.items() if name in visible_names},
             full_samples={name: sample for name, sample in self.status.full_samples.items() if name in visible_names},
+            last_serving_samples={
+                name: sample for name, sample in self.status.last_serving_samples.items() if name in visible_names
+            },
         )
 
     def _merge_voter_lists(self) -> bytes:
@@ -805,6 +809,7 @@ class EnsembleProber:
             self.status,
             samples={**self.status.samples, **cheap_samples},
             full_samples={**self.status.full_samples, **full_samples},
+            last_serving_samples=self.status.keep_last_serving_samples(cheap_samples.values()),
         )
 
         discovered = self._server_search.discovered or NOTHING_DISCOVERED

@@ -12,6 +12,7 @@ function readMarks(selector) {
     end: Number(mark.dataset.end || now()),
     label: mark.dataset.label,
     colour: getComputedStyle(mark).color,
+    hasEdge: !mark.matches(".chart-band--gap"),
   }));
 }
 
@@ -31,19 +32,19 @@ export function drawMarks(chart, hasLabel) {
   ctx.save();
   ctx.translate(bbox.left, bbox.top);
   ctx.scale(ratio, ratio);
-  for (const { start, end, colour } of bands) drawBand(ctx, toX(start), toX(end), height, colour);
+  for (const band of bands) drawBand(ctx, toX(band.start), toX(band.end), height, band);
   for (const { start, colour } of elections) drawElection(ctx, toX(start), height, colour);
   if (hasLabel && bands.length) drawLabel(ctx, bands.at(-1), toX(bands.at(-1).end));
   ctx.restore();
 }
 
-function drawBand(ctx, left, right, height, colour) {
+function drawBand(ctx, left, right, height, { colour, hasEdge }) {
   const width = Math.max(right - left, BAND_EDGE);
   ctx.fillStyle = colour;
   ctx.globalAlpha = BAND_OPACITY;
   ctx.fillRect(left, 0, width, height);
   ctx.globalAlpha = 1;
-  ctx.fillRect(left, 0, width, BAND_EDGE);
+  if (hasEdge) ctx.fillRect(left, 0, width, BAND_EDGE);
 }
 
 function drawElection(ctx, x, height, colour) {

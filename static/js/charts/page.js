@@ -133,7 +133,7 @@ function toParameter(at) {
 }
 
 function openRange(since, until) {
-  const url = new URL(location.href);
+  const url = new URL(currentRoot.dataset.zoomUrl ?? location.href, location.href);
   for (const name of ["range", "from", "to"]) url.searchParams.delete(name);
   url.searchParams.set("range", "own");
   url.searchParams.set("from", toParameter(since));

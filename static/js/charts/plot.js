@@ -5,7 +5,6 @@ import { formatClock, formatTime } from "../time.js";
 import { formatValue, hasValues, toColumns } from "./data.js";
 import { describeOutageAt, drawMarks } from "./marks.js";
 
-const HEIGHT = 216;
 const MIN_WIDTH = 120;
 const AXIS_WIDTH = 52;
 const PADDING = 8;
@@ -89,7 +88,8 @@ export class Plot {
   }
 
   get #size() {
-    return { width: Math.max(this.#canvasHolder.clientWidth, MIN_WIDTH), height: HEIGHT };
+    const height = parseFloat(getComputedStyle(this.element).getPropertyValue("--plot-height"));
+    return { width: Math.max(this.#canvasHolder.clientWidth, MIN_WIDTH), height };
   }
 
   #getServerColour(index) {

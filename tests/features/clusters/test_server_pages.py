@@ -19,11 +19,13 @@ from tests.support.fakes.clock import skip_ahead
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.until import until
 from tests.support.website.html import Page
+from tests.support.website.share_links import share
 from tests.support.website.site import READS, Site, message_with, running_site
 from tests.support.website.trouble import report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, State
 from zkdash.common.sentences import Sentence, to_phrases
+from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.clusters import servers
@@ -324,12 +326,66 @@ async def test_server_states_are_also_a_list(site: Site) -> None:
     assert re.search(led, listed)
 
 
-@READS
-async def test_last_data_of_silent_server_stays_with_its_age(site: Site) -> None:
-    site.platform.ensemble.told(dead(LEADER))
-    text = await site.text(f"/clusters/a/servers/{LEADER}")
-    assert "Queued requests." in text
-    assert 'id="metrics-at"><span class="js-only"><time' in text
+async def test_dead_server_keeps_its_last_figures_and_says_what_to_check(own_site: Site) -> None:
+    ensemble = own_site.platform.ensemble
+    ensemble.judged("a", replace(HEALTHY, down=(THIRD,)))
+    ensemble.told(replace(dead(THIRD), at=now_ms() + 1))
+    ensemble.told(replace(dead(THIRD), at=now_ms() + 2, full=True))
+
+    async def page_with_start() -> str:
+        html = await own_site.text(f"/clusters/a/servers/{THIRD}")
+        return html if "chart-band--gap" in html else ""
+
+    html = await until(page_with_start, what="the change to be stored")
+    text = " ".join(Page(html).text.split())
+    for words in ("zk3 down for", "Refusing connections since", "running on zk3.", "Follower for 1 min", "0x100000005"):
+        assert words in text
+    assert "1,204 last known" in text
+    assert "7 metrics, as of" in text
+    assert "<title>zk3 (zk3:2181) · " in html
+    assert "–" not in html.partition('id="server"')[2].partition('id="server-states"')[0]
+
+
+async def test_last_figures_come_from_the_history_after_a_restart_of_zkdash(own_site: Site) -> None:
+    name = "zk4:2181"
+    own_site.platform.history.record([serving(name, at=now_ms() - 600_000, num_alive_connections=47.0)])
+    await write_samples(own_site)
+    own_site.platform.ensemble.told(dead(name))
+    assert "47 last known" in " ".join(Page(await own_site.text(f"/clusters/a/servers/{name}")).text.split())
+
+
+async def test_server_page_starts_folded_and_links_to_its_own_alert(own_site: Site) -> None:
+    here = f"/clusters/a/servers/{THIRD}"
+    own_site.platform.ensemble.judged("a", replace(HEALTHY, down=(SECOND, THIRD)))
+    await report_rule(own_site, "a", "server-down", subject=SECOND)
+    html = await own_site.text(here)
+    assert "Open alert" not in html.partition('id="server"')[2]
+    assert re.findall(r'<details class="chart-group" id="([a-z-]+)" open', html) == []
+    assert 'id="server-metrics" open' in await own_site.text(f"{here}?q=fsync")
+    assert "Open alert" in (await own_site.text(f"/clusters/a/servers/{SECOND}")).partition('id="server"')[2]
+
+
+async def test_settings_and_next_step_are_not_shared(own_site: Site) -> None:
+    here = f"/clusters/a/servers/{THIRD}"
+    config = ServerConfig(settings={"tick_time": "2000", "client_port_listen_backlog": "-1", "voters": "1, 2, 3"})
+    own_site.platform.ensemble.judged("a", replace(HEALTHY, down=(THIRD,)), server_configs={THIRD: config})
+    text = " ".join(Page(await own_site.text(here)).text.split())
+    assert "tickTime 2,000 ms" in text
+    assert "Backlog" not in text
+
+    shared = await own_site.text(await share(own_site, here))
+    assert "Refusing connections" in shared
+    assert [words for words in ("tickTime", "Next step", "ssh --") if words in shared] == []
+
+
+async def test_stock_server_says_what_fsync_time_and_settings_require(own_site: Site) -> None:
+    here = f"/clusters/a/servers/{SECOND}"
+    assert "Requires" not in await own_site.text(here)
+    own_site.platform.ensemble.told(replace(serving(SECOND), metrics={"znode_count": 5}))
+    own_site.platform.ensemble.judged("a", HEALTHY, server_configs={SECOND: ServerConfig(refuses_conf=True)})
+    html = await own_site.text(here)
+    assert "Requires AdminServer or mntr" in html.partition('id="now-fsynctime"')[2].partition("</p>")[0]
+    assert "Requires <code>conf</code> or AdminServer" in html
 
 
 @READS

@@ -47,7 +47,10 @@ class Ensembles(Service):
         servers = (*view.servers, *(Server(name, host, int(port), admin="") for name, host, port in hosts))
         latest = {**view.samples, **{sample.server: sample for sample in samples}}
         full = {**view.full_samples, **{sample.server: sample for sample in samples if sample.full}}
-        self._views[view.cluster] = replace(view, servers=servers, samples=latest, full_samples=full)
+        last = view.keep_last_serving_samples(samples)
+        self._views[view.cluster] = replace(
+            view, servers=servers, samples=latest, full_samples=full, last_serving_samples=last
+        )
         self._bus.PubSub.publish("Ensemble.sampled!", [view.cluster], samples)
 
     def judged(self, cluster: str, verdict: Verdict, **more: Any) -> None:

@@ -10,9 +10,18 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.zookeeper.states import AuthFailed
 
 
-async def report_rule(site: Site, name: str, rule: str, cause: Cause = Cause.FIRING, phrases: str = "") -> None:
+async def report_rule(
+    site: Site, name: str, rule: str, cause: Cause = Cause.FIRING, phrases: str = "", subject: str = ""
+) -> None:
     observation = Observation(
-        name, now_ms(), EventKind.RULE, cause, rule=rule, severity=Severity.CRITICAL, reason_phrases=phrases
+        name,
+        now_ms(),
+        EventKind.RULE,
+        cause,
+        rule=rule,
+        severity=Severity.CRITICAL,
+        reason_phrases=phrases,
+        subject=subject,
     )
     site.platform.events.record(observation)
     await site.settled()

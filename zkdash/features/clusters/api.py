@@ -17,7 +17,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters import servers as server_rows
 from zkdash.features.clusters.chart_data import CHART_BY_METRIC, CHARTS, MAX_POINTS, ChartKind, ChartSeries
-from zkdash.features.clusters.pages import require_server
+from zkdash.features.clusters.server_page import require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.status.maintenance import Maintenance
 from zkdash.status.model import ClusterCondition

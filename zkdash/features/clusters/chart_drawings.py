@@ -85,8 +85,8 @@ def draw_chart(chart: ChartKind, servers: Sequence[str], series: ChartSeries, si
             for server, points in points_by_server.items()
             if any(points)
         },
-        bottom=_format_label(bottom, chart.unit),
-        top=_format_label(top, chart.unit),
+        bottom=format_label(bottom, chart.unit),
+        top=format_label(top, chart.unit),
         x=round(100 * (start - since) / max(until - since, 1), 2),
         width=max(round(100 * (end - start) / max(until - since, 1), 2), MIN_WIDTH_PERCENT),
     )
@@ -99,9 +99,9 @@ def _draw_line(points: Sequence[Point], bottom: float, top: float, unit: str) ->
     return Line(
         averages=to_svg_path(averages, floor=top - bottom),
         maximums="" if maximums == averages else to_svg_path(maximums, floor=top - bottom),
-        last=_format_label(last_point[1], unit) if last_point else "–",
+        last=format_label(last_point[1], unit) if last_point else "–",
     )
 
 
-def _format_label(value: float, unit: str) -> str:
+def format_label(value: float, unit: str) -> str:
     return format_value(value, unit) + {"/s": "/s", "ms/s": " ms/s"}.get(unit, "")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from aiohttp import web
 
 from zkdash.common.clock import format_duration, now_ms
+from zkdash.common.words import capitalise
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartQuery
 from zkdash.features.clusters.chart_drawings import Drawing, draw_for_share_link
@@ -47,6 +48,8 @@ class Band:
     width: float
     label: str
     is_planned: bool
+    is_gap: bool = False
+    """Whether it only marks the time in which one server has no data."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,6 +158,14 @@ def list_bands(records: Sequence[Outage], since: int, until: int, now: int) -> l
         )
         bands.append(band)
     return sorted(bands, key=lambda band: band.start)
+
+
+def build_gap(start: int, state: str, lanes: ClusterLanes) -> Band:
+    """Return the band of a server that has been in this state since `start` (UTC ms)."""
+    x = round(max(start - lanes.since, 0) * 100 / max(lanes.until - lanes.since, 1), 2)
+    return Band(
+        start=start, end=None, x=x, width=round(100 - x, 2), label=capitalise(state), is_planned=False, is_gap=True
+    )
 
 
 def has_only_srvr(ensemble: EnsembleStatus | None, servers: Sequence[str]) -> bool:

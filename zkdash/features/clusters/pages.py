@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from itertools import groupby
 from typing import NamedTuple
 
 from aiohttp import web
@@ -12,14 +11,10 @@ from markupsafe import Markup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import now_ms
 from zkdash.common.events import State
-from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_marks
 from zkdash.features.clusters.availability import drop_redundant_windows, read_uptime_by_window
-from zkdash.features.clusters.chart_data import ChartQuery
 from zkdash.features.clusters.chart_marks import ClusterLanes
-from zkdash.features.clusters.chart_panel import read_panel
-from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
 from zkdash.features.clusters.recent_events import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
 from zkdash.features.clusters.verdict import render_verdict
@@ -37,12 +32,10 @@ from zkdash.web.components.outage import format_heading
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.elements import FIGURES_INTERVAL_S, render_again
-from zkdash.web.core.failures import read_or_none, redact_store_error
+from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.formatting import format_value
-from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.time_range import RANGE_WORDS, RANGES_MS, TimelineQuery
-from zkdash.web.core.urls import url_for_server
+from zkdash.web.core.time_range import RANGES_MS, TimelineQuery
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.web.core.words import display_state
 from zkdash.znodes.reader import ClusterReader
@@ -51,9 +44,6 @@ from zkdash.zookeeper.states import CheckStatus
 MAX_RANGE_WITHOUT_PROBLEM = "6h"
 RANGE_TO_PROBLEM_RATIO = 1.3
 """Lanes are at least this many times as long as the current problem, so that they also show the time before it."""
-SERVER_RANGE = "1h"
-SERVER_CHART_METRICS = ("avg_latency", "outstanding_requests", "num_alive_connections", "fsynctime")
-"""The charts on a server's page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -204,60 +194,3 @@ def choose_time_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms:
         if length_ms >= needed_ms:
             return range_name
     return list(RANGES_MS)[-1]
-
-
-async def show_server(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/servers/{server}?q="""
-    cluster = require_cluster(request)
-    dashboard = request.app[ZKDASH]
-    now = now_ms()
-    ensemble, server = require_server(request)
-    search_text = Query(request, ("q",)).text("q").strip()
-
-    chart_query = ChartQuery(
-        cluster.name, TimelineQuery(range=SERVER_RANGE), servers=(server.name,), metrics=SERVER_CHART_METRICS
-    )
-    since = chart_query.time.since(now)
-    lanes = await chart_marks.read_lanes(
-        visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=chart_query.time.live
-    )
-
-    full_sample = ensemble.full_samples.get(server.name)
-    sample = ensemble.merge_samples(server.name)
-    metrics = sample.metrics if sample is not None else {}
-    if not metrics and full_sample is not None:
-        metrics = full_sample.metrics  # the server doesn't answer now, so show its last data with their time
-    metric_rows = build_metric_rows(metrics)
-    matching_rows = [row for row in metric_rows if row.matches(search_text)]
-    render_again(FIGURES_INTERVAL_S)
-    return render(
-        request,
-        "clusters/server.html",
-        cluster=cluster,
-        server=server,
-        row=request.app[CLUSTER_VIEWS].build_row(ensemble, server),
-        sample=sample,
-        refusals=ensemble.refusals.get(server.name, ()),
-        restarted_at=ensemble.restarts.get(server.name),
-        groups=[(group, [*group_rows]) for group, group_rows in groupby(matching_rows, key=lambda row: row.group)],
-        metric_count=len(metric_rows),
-        search_text=search_text,
-        unfiltered_url=url_for_server(cluster.name, server.name),
-        full_sample_at=full_sample.at if full_sample is not None else None,
-        chart_query=chart_query,
-        range_words=RANGE_WORDS[SERVER_RANGE],
-        lanes=lanes,
-        panel=await read_panel(request, cluster, chart_query, lanes),
-        history_error=redact_store_error(request, dashboard.history.trouble),
-    )
-
-
-def require_server(request: web.Request) -> tuple[EnsembleStatus, Server]:
-    """Return the status of the ensemble, and its server that the URL names. Raises 404."""
-    name = request.match_info["server"]
-    cluster = require_cluster(request)
-    ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster.name)
-    for server in ensemble.servers:
-        if server.name == name:
-            return ensemble, server
-    raise web.HTTPNotFound(text=f"{cluster.label} has no server {name}.")

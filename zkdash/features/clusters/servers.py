@@ -121,7 +121,7 @@ def build_row(ensemble: EnsembleStatus, server: Server, sparkline: Sparkline, se
         state_text="TLS error" if server.name in verdict.tls_failed else PAGE_TEXT_BY_STATE.get(state, state),
         display_state=SERVER_DISPLAY_STATES[state],
         role=role,
-        remarks=_explain_anomalies(server, sample, verdict),
+        remarks=explain_anomalies(server, sample, verdict),
         latency=_format_metric(latency_ms, "ms"),
         outstanding=_format_metric(outstanding_requests),
         connections=_format_metric(metrics.get("num_alive_connections")),
@@ -151,7 +151,7 @@ def _count_transactions_behind(server_name: str, verdict: Verdict) -> int:
     return lag_by_server.get(server_name, 0)
 
 
-def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) -> str:
+def explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) -> str:
     """Explain what is unusual about a server, such as its lag or the reason why it isn't serving."""
     remarks = [server.other_ensemble] if server.other_ensemble else []
     if server.balanced:

@@ -8,6 +8,7 @@ from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.clusters import add, api, availability, availability_api, charts, clients, clients_api, pages
+from zkdash.features.clusters.server_page import show_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS, ClusterViews
 from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
@@ -29,7 +30,7 @@ def setup(app: App) -> None:
     site.add_page("/clusters/{name}", pages.show_cluster, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/availability", availability.show_availability, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/charts", charts.show_charts, live=LIVE, share_link=ShareMode.LIVE_PAGE)
-    site.add_page("/clusters/{name}/servers/{server}", pages.show_server, live=LIVE, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/clusters/{name}/servers/{server}", show_server, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/clients", clients.show_clients, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
     site.add_resource("/clusters/{name}/series.json", api.get_series.respond)
     site.add_to_team_views(

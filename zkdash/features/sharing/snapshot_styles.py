@@ -35,6 +35,7 @@ SHARED_STYLESHEETS = (
             "losses",
             "outage",
             "run",
+            "server",
             "timeline",
             "znode-parts",
             "tree",

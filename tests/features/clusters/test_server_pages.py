@@ -370,7 +370,7 @@ async def test_settings_and_next_step_are_not_shared(own_site: Site) -> None:
     config = ServerConfig(settings={"tick_time": "2000", "client_port_listen_backlog": "-1", "voters": "1, 2, 3"})
     own_site.platform.ensemble.judged("a", replace(HEALTHY, down=(THIRD,)), server_configs={THIRD: config})
     text = " ".join(Page(await own_site.text(here)).text.split())
-    assert "tickTime 2,000 ms" in text
+    assert re.search("tickTime ?2,000 ms", text)
     assert "Backlog" not in text
 
     shared = await own_site.text(await share(own_site, here))

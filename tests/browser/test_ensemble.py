@@ -143,7 +143,7 @@ def test_pages_of_a_killed_server_update_themselves(watched: ZkDashProcess, serv
     expect(page.locator('#servers tr[data-state="serving"]')).to_have_count(2)
     assert never_reloaded(page)
 
-    expect(own_page.locator("#server-state")).to_contain_text(re.compile(r"server\.\d down for"))
+    expect(own_page.locator("#server-state")).to_contain_text(f"{victim.address} down for")
     expect(own_page.locator("#now-znode_count")).to_contain_text(re.compile(r"\d+ last known"))
     expect(own_page.locator("#server")).to_contain_text("zxid 0x")
     expect(own_page.locator("#causes")).to_be_visible()

@@ -27,7 +27,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
-from zkdash.ensemble.names import add_server_ids, name_servers_by_id_alone, name_servers_on_shared_hosts
+from zkdash.ensemble.names import add_server_ids, name_servers_on_shared_hosts
 from zkdash.web.core import (
     DEMO_PANEL,
     LIVE,
@@ -320,7 +320,6 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
         "server_ids": lambda cluster: name_servers_on_shared_hosts(request.app[ZKDASH].ensemble.latest(cluster)),
-        "brief_server_ids": lambda cluster: name_servers_by_id_alone(request.app[ZKDASH].ensemble.latest(cluster)),
         "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "menu_silences": partial(find_menu_silences, visible_to(request)),
         "board": request.app[FRAME_RENDERER],

@@ -116,7 +116,7 @@ VIEWS = {
         connecting=("/clusters/away/servers/AWAY", "timed out"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod/servers/PROD", "Standalone"),
-        lost=("/clusters/gone/servers/GONE", "Refusing connections"),
+        lost=("/clusters/gone/servers/GONE", "connection refused"),
         large=ONE_THING,
         error=("/clusters/prod/servers/none", "Production has no server none."),
     ),

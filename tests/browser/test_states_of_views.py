@@ -115,7 +115,7 @@ VIEWS = {
         "/servers/PROD",
         connecting=("/clusters/away/servers/AWAY", "timed out"),
         empty=NOT_EMPTY,
-        partly=("/clusters/prod/servers/PROD", "standalone"),
+        partly=("/clusters/prod/servers/PROD", "Standalone"),
         lost=("/clusters/gone/servers/GONE", "connection refused"),
         large=ONE_THING,
         error=("/clusters/prod/servers/none", "Production has no server none."),

@@ -19,8 +19,10 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
-from zkdash.config.alerts import AlertingConfig
+from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.config.rules import RuleConfig, RulesConfig, ZnodeCondition, ZnodeRuleConfig, default_rule_settings
+from zkdash.ensemble.samples import Server
+from zkdash.ensemble.verdict import Health, Verdict
 
 
 @pytest.fixture
@@ -66,15 +68,37 @@ def shared_site(site_of_file: Site) -> Iterator[Site]:
     platform.config, platform.access = config, access
 
 
+def to_words(html: str) -> str:
+    return " ".join(re.sub("<[^>]+>", " ", html).replace("&gt;", ">").replace("&lt;", "<").split())
+
+
 async def read_row(site: Site, path: str, row_id: str) -> str:
     (row,) = re.findall(f'<tr id="{row_id}".*?</tr>', await site.text(path), re.DOTALL)
-    return " ".join(re.sub("<[^>]+>", " ", row).replace("&gt;", ">").replace("&lt;", "<").split())
+    return to_words(row)
 
 
-async def fire(site: Site, cluster: str, rule: str, severity: Severity) -> None:
-    site.platform.events.record(
-        Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason="Trouble")
+async def read_rule(site: Site, rule_id: str, *, until_tag: str = "details") -> str:
+    """Return the text of a rule; with the tag summary, what is shown while it's folded."""
+    pattern = f'<details class="rule" id="{rule_id}".*?</{until_tag}>'
+    (row,) = re.findall(pattern, await site.text("/alerts/rules"), re.DOTALL)
+    return to_words(row)
+
+
+async def read_line(site: Site, rule_id: str) -> str:
+    return await read_rule(site, rule_id, until_tag="summary")
+
+
+def change_routes(site: Site, *routes: AlertConfig) -> None:
+    platform = site.platform
+    clusters = tuple(cluster.config for cluster in platform.clusters)
+    platform.config = replace(platform.config, clusters=clusters, alerts=routes)
+
+
+async def fire(site: Site, cluster: str, rule: str, severity: Severity, subject: str = "") -> None:
+    firing = Observation(
+        cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason="Trouble"
     )
+    site.platform.events.record(replace(firing, subject=subject))
     await site.settled()
     assert site.platform.alerts.current.get(cluster).groups
 
@@ -87,30 +111,80 @@ def limit_to(site: Site, cluster: str, path: str = "/") -> None:
 @pytest.mark.main_way
 @READS
 async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(shared_site: Site) -> None:
-    row = await read_row(shared_site, "/alerts/rules", "rule-average-latency")
+    row = await read_rule(shared_site, "rule-average-latency")
 
-    assert row.startswith("Not firing")
-    assert "> 100 ms, critical > 1,000 ms for 1 min" in row
-    assert "zqrival: > 777 ms" in row
+    assert "> 777 ms in zqrival default: > 100 ms, critical > 1,000 ms for 1 min Notifies pager, zqchat" in row
     assert "pager critical only, 2 of 3 clusters" in row
     assert "zqchat warning only, 1 of 3 clusters" in row
-    assert "> 100 ms/s for 1 min" in await read_row(shared_site, "/alerts/rules", "rule-fsync")
-    assert "< 21 days" in await read_row(shared_site, "/alerts/rules", "rule-certificate")
-    assert "Missing for 30 s Critical pager" in await read_row(shared_site, "/alerts/rules", "rule-znode-lease")
+    assert "> 100 ms/s for 1 min" in await read_line(shared_site, "rule-fsync")
+    assert "< 21 days" in await read_line(shared_site, "rule-certificate")
+    line = await read_line(shared_site, "rule-znode-lease")
+    assert line == "lease Missing for 30 s: /private/lease custom rule Notifies pager"
+
+
+@READS
+async def test_rules_are_listed_as_changed_and_by_receiver(shared_site: Site) -> None:
+    platform = shared_site.platform
+    platform.config = replace(platform.config, alerting=AlertingConfig(suspended_for_s=0))
+    page = await shared_site.text("/alerts/rules")
+
+    changed = re.findall('id="changed-(?!title)([^"]+)"', page)
+    assert changed == ["suspended", "average-latency", "heap", "znode-zqjobs", "znode-lease"]
+    assert "No delay default: for 5 s" in await read_line(shared_site, "changed-suspended")
+    assert 'id="firing' not in page
+    groups = list(map(to_words, re.findall('<details class="rule-group".*?</summary>', page, re.DOTALL)))
+    ends = [re.search("(Notifies .*|Off)$", group)[1] for group in groups]
+    assert ends == ["Notifies pager, zqchat", "Notifies pager", "Notifies zqchat", "Notifies Nobody", "Off"]
+    assert "none critical" in groups[3]
+
+
+@READS
+async def test_filter_unfolds_the_groups_of_its_matches(shared_site: Site) -> None:
+    assert not re.search("<details[^>]* open>", await shared_site.text("/alerts/rules"))
+
+    page = await shared_site.text("/alerts/rules?q=changed+latency")
+
+    assert re.findall('id="(rule-[^"]+)" data-find="[^"]*">', page) == ["rule-average-latency"]
+    assert all(group.endswith(" open") for group in re.findall('<details class="rule-group"[^>]*', page))
+
+
+@READS
+async def test_route_that_only_gets_recoveries_does_not_count_as_notified(shared_site: Site) -> None:
+    change_routes(shared_site, route("http://hook.example", "after", on=frozenset({"RECOVERED"})))
+
+    assert (await read_line(shared_site, "rule-lost")).endswith("Nobody")
+    assert (await read_rule(shared_site, "rule-lost")).endswith("after when resolved")
+    assert "No rules are firing 0 of " in to_words(await shared_site.text("/alerts/rules"))
 
 
 @READS
 async def test_rules_name_the_visible_clusters_whose_loss_no_route_gets(shared_site: Site) -> None:
-    platform = shared_site.platform
-    platform.config = replace(platform.config, clusters=tuple(cluster.config for cluster in platform.clusters))
+    change_routes(shared_site, *shared_site.platform.config.alerts)
     assert "No route gets" not in await shared_site.text("/alerts/rules")
 
-    pager, _ = platform.config.alerts
-    platform.config = replace(platform.config, alerts=(replace(pager, clusters=("shop",)),))
-    assert "No route gets LOST alerts for <strong>acme and zqrival</strong>" in await shared_site.text("/alerts/rules")
+    change_routes(shared_site, route("http://hook.example", "pager", clusters=("shop",)))
+    text = to_words(await shared_site.text("/alerts/rules"))
+    assert "Outages in 2 clusters would notify nobody No route gets LOST alerts for acme, zqrival." in text
 
     limit_to(shared_site, "acme")
-    assert "No route gets LOST alerts for <strong>acme</strong>" in await shared_site.text("/alerts/rules")
+    assert "no receiver that you can see None gets LOST alerts for acme." in to_words(
+        await shared_site.text("/alerts/rules")
+    )
+
+
+async def test_route_of_another_path_gets_alerts_about_the_shared_servers(site: Site) -> None:
+    site.platform.clusters.paths = ["acme", "zqrival"]
+    change_routes(site, route("http://hook.example", "zqchat", on=frozenset({"*"}), clusters=("zqrival",)))
+    await fire(site, "acme", "heap", Severity.WARNING)
+
+    assert "No route gets LOST alerts for shop." in to_words(await site.text("/alerts/rules"))
+    assert (await read_line(site, "firing-heap")).endswith("Notifies zqchat")
+    assert (await read_rule(site, "rule-heap")).endswith("zqchat 1 of 2 clusters")
+    assert (await read_line(site, "rule-znode-lease")).endswith("Nobody")
+
+    limit_to(site, "acme")
+    assert (await read_line(site, "firing-heap")).endswith("No receiver that you can see")
+    assert not re.search("(?i)zqchat|nobody<", await site.text("/alerts/rules"))
 
 
 @READS
@@ -129,8 +203,8 @@ async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(sh
 @READS
 async def test_znode_rule_says_what_it_can_not_check(shared_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shared_site.platform.znode_rules, "get_unchecked", lambda *_: "/zqlocked is unreadable.")
-    row = await read_row(shared_site, "/alerts/rules", "rule-znode-lease")
-    assert row.startswith("Partly checked")
+    row = await read_rule(shared_site, "changed-znode-lease")
+    assert row.startswith("lease Partly checked")
     assert "/zqlocked is unreadable." in row
 
     limit_to(shared_site, "acme", "/public")
@@ -140,8 +214,8 @@ async def test_znode_rule_says_what_it_can_not_check(shared_site: Site, monkeypa
 
 @READS
 async def test_rule_with_several_severities_lists_each(shared_site: Site) -> None:
-    assert "Warning, critical" in await read_row(shared_site, "/alerts/rules", "rule-app-unavailable")
-    assert "Info, warning" in await read_row(shared_site, "/alerts/rules", "rule-disk-stall")
+    assert "Severity: warning or critical" in await read_rule(shared_site, "rule-app-unavailable")
+    assert "Severity: info or warning" in await read_rule(shared_site, "rule-disk-stall")
 
 
 @pytest.mark.main_way
@@ -179,18 +253,31 @@ async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
 
 @READS
 async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(shared_site: Site) -> None:
-    assert (await read_row(shared_site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning None")
-    assert (await read_row(shared_site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")
+    assert re.search("Off in zqrival default: .* Notifies Nobody$", await read_line(shared_site, "rule-heap"))
+    assert (await read_line(shared_site, "rule-pending-syncs")).endswith("Off")
 
 
-async def test_firing_rules_come_first(site: Site) -> None:
-    await fire(site, "shop", "watches", Severity.WARNING)
+async def test_firing_rule_names_the_routes_of_its_alerts_as_they_are_now(site: Site) -> None:
+    servers = tuple(Server(f"zk:218{number}", "zk", 2180 + number, admin="", number=number) for number in (1, 2))
+    site.platform.ensemble.judged("shop", Verdict(Health.NOT_PROBED, ""), servers=servers)
+    await fire(site, "shop", "server-down", Severity.WARNING, "zk:2182")
+    assert "1 rule is firing" in Page(await site.text("/alerts/rules")).text
+    assert await read_line(site, "firing-server-down") == "Server down warning server.2 in shop Notifies Nobody"
 
-    page = await site.text("/alerts/rules")
+    await fire(site, "shop", "server-down", Severity.CRITICAL, "zk:2182")
+    await fire(site, "shop", "quorum-at-risk", Severity.WARNING)
+    assert await read_line(site, "firing-server-down") == "Server down critical server.2 in shop Notifies pager"
+    assert (await read_line(site, "firing-quorum-at-risk")).endswith("shop Notifies pager via a related alert")
 
-    assert "1 rule is firing" in Page(page).text
-    assert re.findall('<tr id="rule-([^"]+)"', page)[0] == "watches"
-    assert (await read_row(site, "/alerts/rules", "rule-watches")).startswith("Firing shop")
+    await fire(site, "acme", "server-down", Severity.WARNING, "other:2181")
+    assert (await read_line(site, "firing-server-down")).endswith("in shop and 1 more Notifies pager for 1 of 2 alerts")
+
+
+@READS
+async def test_only_those_who_see_every_cluster_learn_how_to_add_another_receiver(shared_site: Site) -> None:
+    assert "[alert:NAME]" in await shared_site.text("/alerts/receivers")
+    limit_to(shared_site, "acme")
+    assert "[alert:" not in await shared_site.text("/alerts/receivers")
 
 
 async def test_limited_viewer_learns_nothing_about_other_clusters_or_their_receivers(site: Site) -> None:

@@ -1,4 +1,4 @@
-"""Each rule with its threshold, its state and who would be notified: GET /alerts/rules."""
+"""Which rules fire, which were changed, and who would be notified: GET /alerts/rules."""
 
 from __future__ import annotations
 
@@ -9,29 +9,37 @@ from dataclasses import dataclass, field, replace
 
 from aiohttp import web
 
-from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, Incident
+from zkdash.alerts.causes import get_group_key
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_ANSWER, SUSPENDED, Incident, is_about_one_cluster
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
-from zkdash.common.events import NO_ANSWER_S, Cause, Severity
+from zkdash.common.events import NO_ANSWER_S, Severity
 from zkdash.common.priority import in_slices
-from zkdash.common.words import count, listed
+from zkdash.common.words import count
 from zkdash.config import Config
-from zkdash.config.alerts import AlertConfig
+from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.config.effects import list_clusters_lost_in_silence
-from zkdash.config.rules import ZNODE_RULE, RuleConfig, Unit, ZnodeCondition, ZnodeRuleConfig
+from zkdash.config.rules import (
+    ZNODE_RULE,
+    RuleConfig,
+    RulesConfig,
+    Unit,
+    ZnodeCondition,
+    ZnodeRuleConfig,
+    default_rule_settings,
+)
+from zkdash.ensemble.names import name_servers_briefly
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove, format_amount
 from zkdash.rules.rule import IncidentType, Rule
-from zkdash.web.components.open_alerts import list_open_alerts
+from zkdash.web.components.open_alerts import is_silenced, list_open_alerts
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import Visible, visible_to
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
-_MAX_NAMED_CLUSTERS = 10
-_OFF = "Off"
-_NO_THRESHOLD = "–"
+_MAX_SHOWN_ALERTS = 10
 _ZNODE_CONDITIONS = {
     "missing": "Missing",
     "exists": "Exists",
@@ -49,50 +57,107 @@ ClustersBySeverity = Mapping[Severity, set[str]]
 
 @dataclass(frozen=True, slots=True)
 class Recipient:
-    """A route that a rule would notify, and its restrictions, such as "critical only"."""
+    """A route that asks for a rule, and its restrictions, such as "critical only"."""
 
-    route: str
+    route: AlertConfig
     restrictions: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True)
+class FiringAlert:
+    """An open alert. `subject` is its server, application or znode, as pages name it."""
+
+    alert: Incident
+    subject: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Firing:
+    """The open alerts of a rule."""
+
+    shown: Sequence[FiringAlert]
+    """The most severe ones."""
+    total: int
+    receivers: Sequence[str]
+    """The routes that match one of them, with the severity that it has now."""
+    receivers_of_problem: Sequence[str]
+    """The routes that match any alert with the same cause."""
+    unrouted_count: int
+    """How many belong to a problem that no route matches."""
+    is_silenced: bool
+
+    @property
+    def severity(self) -> Severity:
+        return self.shown[0].alert.severity
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuleRow:
-    """A rule as it applies to the visible clusters. `section` is the NAME of a `[rule:NAME]`."""
+    """A rule as it applies to the visible clusters. `section` and `path` are those of a `[rule:NAME]`."""
 
     rule: str
     section: str = ""
+    path: str = ""
     description: str
     threshold: str
-    overrides: Mapping[str, Sequence[str]]
+    """The default, unless it's a `[rule:NAME]`."""
+    changes: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The clusters that have other thresholds, by threshold."""
     severities: Sequence[Severity]
     """Empty if it's off everywhere."""
-    firing: Sequence[Incident]
-    """Most severe first."""
+    firing: Firing | None
     recipients: Sequence[Recipient]
     unchecked: Mapping[str, str] = field(default_factory=dict)
     """Which znodes it can't check, by cluster."""
+
+    @property
+    def is_changed(self) -> bool:
+        return bool(self.changes or self.section)
+
+    @property
+    def receivers(self) -> tuple[str, ...]:
+        """The routes that it would notify when it fires."""
+        return tuple(recipient.route.name for recipient in self.recipients if recipient.route.notifies_firing)
 
 
 async def list_rules(request: web.Request) -> web.Response:
     """GET /alerts/rules?q="""
     query = Query(request, ("q",))
     visible = visible_to(request)
+    clusters = visible.clusters.names()
+    rows = await RuleList(visible).build_rows() if clusters else []
     return render(
         request,
         "alerts/rules.html",
         tabs=await read_tabs(visible),
-        rules=await RuleList(visible).build_rows() if visible.clusters.names() else [],
-        lost_in_silence=_name_clusters_lost_in_silence(visible),
+        rules=rows,
+        groups=_group_by_receivers(rows),
+        cluster_count=len(clusters),
+        lost_in_silence=_list_clusters_with_unheard_outages(visible),
         may_hide_rules=not visible.permissions.sees_everything,
+        may_hide_routes=not (visible.permissions.sees_every_cluster and visible.policy.receivers),
         wanted=query.text("q"),
     )
 
 
-def _name_clusters_lost_in_silence(visible: Visible) -> str:
-    clusters = list_clusters_lost_in_silence(visible.unfiltered.config) if visible.permissions.policy.receivers else []
-    names = filter(visible.clusters.sees, (cluster.name for cluster in clusters))
-    return listed(map(visible.clusters.label, names), _MAX_NAMED_CLUSTERS)
+def _group_by_receivers(rows: Iterable[RuleRow]) -> list[list[RuleRow]]:
+    """Return those with the most receivers first, and those that are off last. Each begins with its most severe."""
+    groups: dict[tuple[bool, tuple[str, ...]], list[RuleRow]] = defaultdict(list)
+    for row in sorted(rows, key=lambda row: row.severities[0].rank if row.severities else 0):
+        groups[bool(row.severities), row.receivers].append(row)
+    return sorted(groups.values(), key=lambda group: (not group[0].severities, -len(group[0].receivers)))
+
+
+def _list_clusters_with_unheard_outages(visible: Visible) -> list[str]:
+    """An outage goes to the routes of every path of its ensemble."""
+    if not visible.policy.receivers:
+        return []
+    unheard = {cluster.name for cluster in list_clusters_lost_in_silence(visible.unfiltered.config)}
+    return [
+        name
+        for name in visible.clusters.names()
+        if name in unheard and unheard.issuperset(visible.clusters.clusters_on_same_ensemble(name))
+    ]
 
 
 class RuleList:
@@ -101,63 +166,79 @@ class RuleList:
     def __init__(self, visible: Visible) -> None:
         self._visible = visible
         self._config = visible.unfiltered.config
+        self._defaults = replace(
+            self._config, rules=RulesConfig(default_rule_settings(), {}), alerting=AlertingConfig()
+        )
         self._clusters = visible.clusters.names()
-        # Without the other paths of an ensemble, which may be hidden and have their own routes.
-        self._lookup = replace(visible.alerts.names_of_clusters, clusters_on_same_ensemble=lambda name: (name,))
+        self._lookup = replace(
+            visible.alerts.names_of_clusters, clusters_on_same_ensemble=visible.clusters.clusters_on_same_ensemble
+        )
         self._routes = visible.alerts.routes()
-        self._clusters_by_route = {
-            route.name: {name for name in self._clusters if route_matches_cluster(route, self._lookup, name)}
-            for route in self._routes
-        }
+        self._clusters_by_route: dict[str, set[str]] = {}
+        self._neighbours_by_route: dict[str, set[str]] = {}
+        """Its clusters and the other paths of their ensembles, with which they share alerts about the servers."""
         alerts = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
         self._alerts = sorted(alerts, key=lambda alert: alert.severity.rank)
+        self._routes_by_alert: dict[int, set[str]] = {}
+        self._routes_by_problem: dict[str, set[str]] = defaultdict(set)
 
     async def build_rows(self) -> list[RuleRow]:
-        """Return firing rules first, and those that are off last."""
-        rows = [row async for rule in in_slices(self._config.znode_rules) if (row := self._build_znode_row(rule))]
-        rows += [
-            self._build_row(rule) async for rule in in_slices(incident_types().values()) if rule.name != ZNODE_RULE
+        await self._match_routes()
+        rows = [self._build_row(rule) async for rule in in_slices(incident_types().values()) if rule.name != ZNODE_RULE]
+        return rows + [
+            row async for rule in in_slices(self._config.znode_rules) if (row := self._build_znode_row(rule))
         ]
-        return sorted(
-            rows, key=lambda row: (row.firing[0].severity.rank if row.firing else len(Severity), not row.severities)
-        )
+
+    async def _match_routes(self) -> None:
+        paths_by_cluster = {name: self._lookup.clusters_on_same_ensemble(name) for name in self._clusters}
+        async for route in in_slices(self._routes):
+            own = {name for name in self._clusters if route_matches_cluster(route, self._lookup, name)}
+            self._clusters_by_route[route.name] = own
+            self._neighbours_by_route[route.name] = own.union(*(paths_by_cluster[name] for name in own))
+
+        async for alert in in_slices(self._alerts):
+            self._routes_by_alert[alert.id] = routes = {
+                route.name
+                for route in self._routes
+                if route.notifies_firing and route_matches_incident(route, alert, self._lookup)
+            }
+            self._routes_by_problem[get_group_key(alert, self._lookup)] |= routes
 
     def _build_row(self, rule: IncidentType) -> RuleRow:
         clusters_by_settings: dict[RuleConfig | None, list[str]] = defaultdict(list)
         for cluster in self._clusters:
             clusters_by_settings[_get_settings(rule, cluster, self._config)].append(cluster)
 
+        default = _get_settings(rule, "", self._defaults)
+        changes: dict[str, list[str]] = defaultdict(list)
         clusters_by_severity: dict[Severity, set[str]] = defaultdict(set)
         for settings, clusters in clusters_by_settings.items():
+            if settings != default:
+                changes[_describe_threshold(rule, settings) or ("no delay" if default else "on")] += clusters
             for severity in _list_severities(rule, settings):
                 clusters_by_severity[severity].update(clusters)
 
-        usual = max(clusters_by_settings, key=lambda settings: len(clusters_by_settings[settings]))
         return RuleRow(
             rule=rule.name,
             description=_MARKDOWN_LINK.sub(r"\1", rule.description).replace("`", ""),
-            threshold=_describe_threshold(rule, usual) or _NO_THRESHOLD,
-            overrides={
-                _describe_threshold(rule, settings) or "On": clusters
-                for settings, clusters in clusters_by_settings.items()
-                if settings != usual
-            },
+            threshold=_describe_threshold(rule, default),
+            changes=dict(changes),
             severities=sorted(clusters_by_severity, key=lambda severity: severity.rank),
-            firing=[alert for alert in self._alerts if alert.rule == rule.name],
+            firing=self._summarize_firing([alert for alert in self._alerts if alert.rule == rule.name]),
             recipients=self._find_recipients(rule.name, clusters_by_severity),
         )
 
     def _build_znode_row(self, rule: ZnodeRuleConfig) -> RuleRow | None:
         """Its name and path may be of any of its clusters. Users who don't see all of those only see it firing."""
         clusters = set(rule.select(cluster.config.identity for cluster in self._visible.unfiltered.clusters))
-        firing = [
+        alerts = [
             alert for alert in self._alerts if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
         ]
         if clusters and all(map(self._visible.permissions.sees_whole, clusters)):
-            description = f"{rule.path} in {count(len(clusters), 'cluster')}"
+            path, description = rule.path, f"Applies to {count(len(clusters), 'cluster')}."
             threshold = f"{_describe_znode_condition(rule.condition)} {_describe_delay(rule.for_s)}".rstrip()
-        elif firing:
-            description, threshold = "Details require access to all of its clusters.", _NO_THRESHOLD
+        elif alerts:
+            path, description, threshold = "", "Details require access to all of its clusters.", ""
         else:
             return None
 
@@ -165,14 +246,38 @@ class RuleList:
         return RuleRow(
             rule=ZNODE_RULE,
             section=rule.name,
+            path=path,
             description=description,
             threshold=threshold,
-            overrides={},
             severities=[severity],
-            firing=firing,
+            firing=self._summarize_firing(alerts),
             recipients=self._find_recipients(ZNODE_RULE, {severity: clusters.intersection(self._clusters)}),
             unchecked=self._find_unchecked(rule, clusters),
         )
+
+    def _summarize_firing(self, alerts: Sequence[Incident]) -> Firing | None:
+        if not alerts:
+            return None
+        routes_of_problems = [self._routes_by_problem[get_group_key(alert, self._lookup)] for alert in alerts]
+        return Firing(
+            shown=[FiringAlert(alert, self._name_subject(alert)) for alert in alerts[:_MAX_SHOWN_ALERTS]],
+            total=len(alerts),
+            receivers=self._merge_routes(self._routes_by_alert[alert.id] for alert in alerts),
+            receivers_of_problem=self._merge_routes(routes_of_problems),
+            unrouted_count=sum(not routes for routes in routes_of_problems),
+            is_silenced=all(is_silenced(alert, self._visible.unfiltered) for alert in alerts),
+        )
+
+    def _merge_routes(self, groups: Iterable[set[str]]) -> list[str]:
+        """Return the names in the order of the configuration."""
+        names = set[str]().union(*groups)
+        return [route.name for route in self._routes if route.name in names]
+
+    def _name_subject(self, alert: Incident) -> str:
+        if alert.rule == ZNODE_RULE:
+            return alert.subject.partition(" ")[2]
+        ensemble = self._visible.unfiltered.ensemble.latest(alert.cluster)
+        return name_servers_briefly(ensemble).get(alert.subject, alert.subject) if ensemble else alert.subject
 
     def _find_unchecked(self, rule: ZnodeRuleConfig, clusters: Iterable[str]) -> dict[str, str]:
         unchecked_by_cluster = {}
@@ -182,15 +287,17 @@ class RuleList:
         return unchecked_by_cluster
 
     def _find_recipients(self, rule: str, clusters_by_severity: ClustersBySeverity) -> list[Recipient]:
+        is_shared = rule in CLUSTER_IS_GONE or not is_about_one_cluster(rule)
+        clusters_by_route = self._neighbours_by_route if is_shared else self._clusters_by_route
         recipients = []
         for route in self._routes:
-            routed = {}
-            for severity, clusters in clusters_by_severity.items():
-                shared = clusters & self._clusters_by_route[route.name]
-                if shared and route_matches_incident(route, _imagine_alert(rule, severity, min(shared)), self._lookup):
-                    routed[severity] = shared
-            if routed:
-                recipients.append(Recipient(route.name, _list_restrictions(route, routed, clusters_by_severity)))
+            routed = {
+                severity: common
+                for severity, clusters in clusters_by_severity.items()
+                if (common := clusters & clusters_by_route[route.name]) and route.asks_for(rule, severity)
+            }
+            if routed and (route.notifies_firing or route.notifies_resolved):
+                recipients.append(Recipient(route, _list_restrictions(route, routed, clusters_by_severity)))
         return recipients
 
 
@@ -222,7 +329,7 @@ def _list_severities(rule: IncidentType, settings: RuleConfig | None) -> set[Sev
 def _describe_threshold(rule: IncidentType, settings: RuleConfig | None) -> str:
     """Describe settings: "> 100 ms, critical > 1,000 ms for 1 min"; empty without limits and a delay."""
     if settings is None:
-        return _OFF
+        return "off"
 
     limits = []
     if isinstance(rule, Rule) and rule.unit is not None:
@@ -249,21 +356,6 @@ def _describe_delay(seconds: float) -> str:
 def _describe_znode_condition(condition: ZnodeCondition) -> str:
     age = format_duration(round(condition.limit * 1000))
     return _ZNODE_CONDITIONS[condition.kind].format(limit=condition.limit, age=age, expression=condition.expression)
-
-
-def _imagine_alert(rule: str, severity: Severity, cluster: str) -> Incident:
-    return Incident(
-        id=0,
-        cluster=cluster,
-        rule=rule,
-        subject="",
-        severity=severity,
-        cause=Cause.FIRING,
-        reason="",
-        opened_at=0,
-        opened_event_id=0,
-        last_seen_at=0,
-    )
 
 
 def _list_restrictions(route: AlertConfig, routed: ClustersBySeverity, possible: ClustersBySeverity) -> list[str]:

@@ -132,18 +132,17 @@ def test_a_view_is_shared_opened_and_revoked(guarded: ZkDashProcess, ada: Page) 
     expect(ada.get_by_role("heading", name="Link unavailable")).to_be_visible()
 
 
-def test_choosing_a_locale_returns_to_the_previous_page(guarded: ZkDashProcess, ada: Page) -> None:
+def test_locale_is_chosen_in_settings_without_leaving_the_page(guarded: ZkDashProcess, ada: Page) -> None:
+    address = ada.url
     tab_to(ada, "ada")
     ada.keyboard.press("Enter")
     tab_to(ada, "Locale")
-    ada.keyboard.press("Enter")
-    expect(ada).to_have_url(re.compile("/locale"))
-    tab_to(ada, "Format")
     ada.keyboard.type("V")  # Vietnamese, the only one with this letter
     ada.keyboard.press("Tab")
-    expect(ada.get_by_role("button", name="Save")).to_be_focused()
+    expect(ada.get_by_role("button", name="Apply")).to_be_focused()
     focus_is_seen(ada)
-    ada.keyboard.press("Enter")
-    expect(ada).not_to_have_url(re.compile("/locale"))
+    with ada.expect_navigation():
+        ada.keyboard.press("Enter")
+    expect(ada).to_have_url(address)
     ada.goto(guarded.url("/locale"))
     expect(ada.locator("#sample")).to_contain_text("1.234.567,5")

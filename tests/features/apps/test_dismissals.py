@@ -85,6 +85,14 @@ async def test_buttons_do_the_same(site: Site) -> None:
         assert re.findall("Forgotten(?=<)|Retired(?=<)", await site.text(f"{LIST}/kafka")) == [result] * bool(result)
 
 
+async def test_retire_asks_first_while_the_application_is_monitored(site: Site) -> None:
+    for path in (LIST, f"{LIST}/kafka"):
+        page = await site.text(path)
+        (question,) = re.findall(r'popovertarget="([^"]+)">Retire…', page)
+        assert page.count("/retire?") == 1
+        assert "/retire?" in page.partition(f'id="{question}" popover')[2].partition("</form>")[0]
+
+
 async def test_wrong_requests_change_nothing(site: Site) -> None:
     await post(site, f"{API}/forget", 400)
     await post(site, f"{API}/forget", 400, problem=["a"])

@@ -21,6 +21,8 @@ from tests.support.website.routes import ROUTES
 from tests.support.website.signed import by_password, sign_in, user
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Permissions
+from zkdash.ensemble.samples import Server
+from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.help import go, pages
 from zkdash.features.help.go import Hit, parse_typed_address, parse_typed_path, select_best_hits
 from zkdash.features.recorder.restore import EMPTY_STAT
@@ -112,6 +114,21 @@ async def test_shortlist_of_clusters_changes_no_result(tmp_path, monkeypatch):
         monkeypatch.setattr(go.Shortlist, "admits", lambda *_: True)
         assert [await running.text(url, headers=OF_THE_BOX) for url in urls] == results
     assert 'href="/clusters/hbase-kafka-11/charts"' in results[urls.index("/go?q=ch%20kafka%2011&at=")]
+
+
+async def test_server_is_found_by_its_id(own_site: Site) -> None:
+    for cluster, hosts in (("prod", ("zk", "zk")), ("staging", ("one", "two"))):
+        servers = tuple(Server(f"{host}:218{n}", host, 2180 + n, admin="", number=n) for n, host in enumerate(hosts, 1))
+        own_site.platform.ensemble.judged(cluster, Verdict(Health.NOT_PROBED, ""), servers=servers)
+
+    async def find(typed: str) -> list[str]:
+        page = await own_site.text(f"/go?q={quote(typed)}", headers=OF_THE_BOX)
+        return re.findall(r'href="/clusters/(\w+)/servers/\w+(?::|%3A)2182', page)
+
+    assert await find("server.2") == ["prod", "staging"]
+    assert await find("staging server.2") == ["staging"]
+    assert await find("zk:2182") == ["prod"]
+    assert await find("server.1") == await find("prod") == []
 
 
 @pytest.mark.parametrize("typed", ["clients", "10.0.0."])

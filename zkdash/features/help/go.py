@@ -23,6 +23,7 @@ from zkdash.common.moments import is_moment
 from zkdash.common.priority import in_slices
 from zkdash.common.tags import format_tags
 from zkdash.common.words import count
+from zkdash.ensemble.names import name_servers_on_shared_hosts
 from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
@@ -164,14 +165,22 @@ def _to_cluster_hit(viewer: Visible, cluster: ClusterReader) -> Hit:
 
 
 def _list_server_hits(dashboard: Dashboard, visible_clusters: list[ClusterReader], typed_text: str) -> Iterator[Hit]:
+    words = typed_text.casefold().split()
     shortlist = Shortlist(typed_text)
     for cluster in visible_clusters:
         status = dashboard.ensemble.latest(cluster.name)
         if status is None:
             continue
+        names = name_servers_on_shared_hosts(status)
         for server in status.servers:
-            if shortlist.admits(server.name):
-                yield Hit(server.name, url_for_server(cluster.name, server.name), cluster.label, is_monospace=True)
+            text = names.get(server.name, server.name)
+            own_words = text if server.number is None else f"{text} server.{server.number}"
+            if not any(word in own_words.casefold() for word in words):
+                continue  # a cluster's name only narrows the search
+            keywords = f"{own_words} {cluster.name} {cluster.label}"
+            if shortlist.admits(text, keywords):
+                href = url_for_server(cluster.name, server.name)
+                yield Hit(text, href, cluster.label, keywords=keywords, is_monospace=True)
 
 
 async def _find_application_parts(

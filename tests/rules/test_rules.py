@@ -264,7 +264,7 @@ async def test_worsening_notifies_again_and_improvement_does_not() -> None:
     [
         ("certificate", "certificate_days", 22, 20.5, 1),
         ("disk-use", "disk_bytes", 50 << 30, 51 << 30, 1),
-        ("snapshot-overdue", "transactions_since_snapshot", 2_000_000, 2_000_001, 1),
+        ("snapshot-overdue", "transactions_since_snapshot", 4_000_000, 4_000_001, 1),
         ("response-size", "max_client_response_size", 900 << 10, 901 << 10, 21),  # for 5 minutes
     ],
 )
@@ -297,8 +297,8 @@ async def test_a_certificate_about_to_expire_is_critical() -> None:
         ({"certificate_days": -1}, "has a TLS certificate that expired 1 day ago (limit 3 days)"),
         ({"disk_bytes": 51 << 30}, "has 51 GiB of snapshots and transaction logs (limit 50 GiB)"),
         (
-            {"transactions_since_snapshot": 2_500_000},
-            "has logged at least 2,500,000 transactions since its last snapshot",
+            {"transactions_since_snapshot": 4_500_000},
+            "has logged at least 4,500,000 transactions since its last snapshot",
         ),
         ({"jvm_pause_time_ms_sum": 1_500}, "has spent 1,500 ms in JVM pauses in the last 5 minutes (limit 1,000 ms)"),
     ],
@@ -360,7 +360,7 @@ async def test_increase_of_error_counter_fires_and_resolves_after_five_quiet_min
     for value in (5, 5, 6):
         desk.see(**{metric: value})
     assert {one for one in desk.said() if one[1] == NAMES[0]} == {(rule, NAMES[0], Cause.FIRING)}
-    assert f" in the last 5 minutes, according to {metric} (limit 0)" in desk.recorded[0].reason
+    assert f" in the last 5 minutes, according to {metric}, since " in desk.recorded[0].reason
     for _ in range(18):
         desk.see(**{metric: 6})
     assert len(desk.said()) == 3

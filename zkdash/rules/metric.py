@@ -110,11 +110,13 @@ class MetricAbove:
             is_violated = None
 
         unit_of_limit = self.unit if self.unit in _PHYSICAL_UNITS else ""
+        # "has refused 3 connections (limit 0)" would read as a setting of the server.
+        is_worth_naming = limit != 0 or bool(unit_of_limit)
         return Evaluation(
             is_violated,
             severity=severity,
             summary=self._describe(server, measurement),
-            limit="" if limit is None else format_amount(limit, unit_of_limit),
+            limit=format_amount(limit, unit_of_limit) if limit is not None and is_worth_naming else "",
             advice=self.advice,
         )
 

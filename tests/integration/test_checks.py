@@ -47,8 +47,13 @@ def test_checks_follow_the_settings_of_the_server(
     wait_for_outcomes(dash, OUTCOMES[server_settings])
 
     if server_settings is ServerSettings.CHART:
-        dash.wait_for(lambda: "conf" in (dash.api("/clusters/prod/checks")["advice"] or ""), patience_s(), "advice")
-        assert "mntr" not in dash.api("/clusters/prod/checks")["advice"]
+
+        def read_missing_words() -> set[str]:
+            return {word for check in dash.api("/clusters/prod/checks")["checks"] for word in check["missing_words"]}
+
+        dash.wait_for(lambda: "conf" in read_missing_words(), patience_s(), "the refusal of conf")
+        assert "mntr" not in read_missing_words()
+        assert "srvr,mntr,conf,cons,dump" in dash.api("/clusters/prod/checks")["advice"]
     for page in ("", "/clients", "/next"):
         assert "4lw.commands.whitelist=" not in dash.get(f"/clusters/prod{page}").text
 

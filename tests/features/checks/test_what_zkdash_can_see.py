@@ -56,7 +56,9 @@ def test_time_of_a_result_stays_until_its_outcome_changes() -> None:
 
 def test_advice_names_all_missing_words_at_once_and_is_no_line_to_paste() -> None:
     results = [DISK.needs_word(word, [SERVER]) for word in ("dump", "conf", "dump")]
-    assert suggest_whitelist(results) == "append conf,dump to 4lw.commands.whitelist"
+    assert (
+        suggest_whitelist(results) == "append srvr,mntr,conf,cons,dump to 4lw.commands.whitelist, unless already listed"
+    )
     assert suggest_whitelist([DISK, DISK.not_checked("timed out")]) == ""
 
 
@@ -101,7 +103,7 @@ async def test_summary_and_api_say_why_and_give_one_advice(site: Site, cluster: 
     text = Page(await site.text(f"/clusters/{cluster}")).text
     answer = json.loads(await site.text(f"/api/v1/clusters/{cluster}/checks"))
 
-    assert answer["advice"].startswith("append mntr,conf")
+    assert answer["advice"].startswith("append srvr,mntr,conf,cons,dump to")
     assert text.count("4lw.commands.whitelist") == 1
     assert f"The command mntr isn't allowed on {SERVER}." in text
     assert "connection refused. If AdminServer is already enabled, set zkdash's admin option" in text
@@ -154,10 +156,10 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(refused_site: S
     words = " ".join(Page(line).text.split())
     assert re.fullmatch(
         r"\d+ of \d+ checks ran\. To run more, append to 4lw.commands.whitelist in zoo.cfg \(keep existing entries\): "
-        r"mntr,conf ?Copy.*",
+        r"srvr,mntr,conf,cons,dump ?Copy.*",
         words,
     )
-    assert Page(line).attribute("data-copy") == ["mntr,conf"]
+    assert Page(line).attribute("data-copy") == ["srvr,mntr,conf,cons,dump"]
     assert "Not checked:" in folded
     assert "Not checked:" not in page.partition('<div class="coverage">')[0]
 

@@ -14,7 +14,7 @@ from zkdash.web.components.checks import read_all_checks, summarize_coverage
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.admin.whitelist import REGULAR_WORDS, advise_on_whitelist
+from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 SERVER_CHECKS: web.AppKey[ServerChecks] = web.AppKey("server checks")
 
@@ -30,7 +30,7 @@ def suggest_whitelist(results: Iterable[CheckResult]) -> str:
         missing_commands += result.missing_words
     if not missing_commands:
         return ""
-    return advise_on_whitelist(missing_commands, allowed=set(REGULAR_WORDS).difference(missing_commands))
+    return advise_on_whitelist(missing_commands)
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:

@@ -8,6 +8,7 @@ from zkdash.common.words import listed
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.history.state_log import RECENT_RESTARTS_MS
+from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 RULES = (
     "suspended",
@@ -185,7 +186,7 @@ def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep
     if unknown_servers:
         return (
             f"{listed(unknown_servers)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
-            "Append mntr to 4lw.commands.whitelist, or enable AdminServer."
+            f"Enable AdminServer, or {advise_on_whitelist()}."
         )
     return ""
 

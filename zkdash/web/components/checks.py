@@ -11,7 +11,7 @@ from aiohttp import web
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import as_sentence
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.admin.whitelist import REGULAR_WORDS
+from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 
 ReadChecks = Callable[[web.Request, ClusterReader], Awaitable[Sequence[CheckResult]]]
 """Returns a feature's latest results. It asks no server, because open pages call it every few seconds."""
@@ -39,7 +39,7 @@ class Coverage:
     gaps: Sequence[Gap]
     """Only for a single cluster, because the reasons name servers."""
     missing_commands: str
-    """What to append to the whitelist: "mntr,conf"."""
+    """What to append to the whitelist; "" if no command was refused."""
     refusing_clusters: Sequence[str]
     counted_at: int | None
 
@@ -75,14 +75,13 @@ def summarize_coverage(results_by_cluster: Mapping[str, Sequence[CheckResult]]) 
         checked_titles_by_cluster_count.setdefault(cluster_count, []).append(title)
 
     missing_commands = [command for result in all_results for command in result.missing_words]
-    regular_commands = [command for command in REGULAR_WORDS if command in missing_commands]
     return Coverage(
         cluster_count=len(results_by_cluster),
         checked=list(checked),
         checked_titles_by_cluster_count=checked_titles_by_cluster_count,
         clusters_by_skipped_title=clusters_by_skipped_title,
         gaps=group_by_reason(all_results) if len(results_by_cluster) == 1 else (),
-        missing_commands=",".join(dict.fromkeys([*regular_commands, *missing_commands])),
+        missing_commands=list_commands_to_allow(missing_commands) if missing_commands else "",
         refusing_clusters=[
             cluster for cluster, results in results_by_cluster.items() if any(one.missing_words for one in results)
         ],

@@ -6,25 +6,21 @@ such as `ruok` for liveness probes. So the advice never is a line to paste.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 WHITELIST_SETTING = "4lw.commands.whitelist"
 REGULAR_WORDS = ("srvr", "mntr", "conf", "cons", "dump")
 """The words that zkdash sends by itself. `wchp` can stall a server, so it's only advised to people who ask for it."""
 
 
-def list_commands_to_allow(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
-    """Return which words to add: "conf,cons,dump".
+def list_commands_to_allow(refused_words: Iterable[str] = ()) -> str:
+    """Return which words to add: "srvr,mntr,conf,cons,dump".
 
-    A change needs a restart of each server, so this names all regular words at once, unless they're `allowed`.
+    A change needs a restart of each server, so this names all regular words at once, whichever were refused so far.
     """
-    missing_regular_words = [word for word in REGULAR_WORDS if word not in allowed]
-    return ",".join(dict.fromkeys([*missing_regular_words, *refused_words]))
+    return ",".join(dict.fromkeys([*REGULAR_WORDS, *refused_words]))
 
 
-def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
-    """Return `list_commands_to_allow` as advice. If no word is known to be allowed, some may be there already."""
-    words = list_commands_to_allow(refused_words, allowed)
-    if not allowed:
-        return f"append {words} to {WHITELIST_SETTING}, unless already listed"
-    return f"append {words} to {WHITELIST_SETTING}"
+def advise_on_whitelist(refused_words: Iterable[str] = ()) -> str:
+    """Return `list_commands_to_allow` as advice."""
+    return f"append {list_commands_to_allow(refused_words)} to {WHITELIST_SETTING}, unless already listed"

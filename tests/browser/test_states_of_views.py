@@ -307,7 +307,7 @@ VIEWS = {
         first=("/timeline", "No clusters configured"),
         connecting=("/timeline?cluster=away&view=events", "Monitoring started"),
         empty=("/timeline?cluster=away&state=CONNECTED", "No matching events in this time range"),
-        partly=("/timeline?view=events", "Connected (new session)."),
+        partly=("/timeline?view=events", "Session CONNECTED"),
         lost=("/timeline?cluster=gone&view=events", "zkdash couldn't connect"),
         large=PAGED,
         error=("/timeline?range=zzz", "Unknown range 'zzz'"),

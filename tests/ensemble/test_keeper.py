@@ -11,7 +11,7 @@ from zkdash.ensemble.activity import Activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.identity import find_evidence_of_other_data, identify_servers
 from zkdash.ensemble.samples import Sample, ServerRole, compute_lag
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
-from zkdash.features.timeline.happenings import _find_elections
+from zkdash.web.components.chronology import list_entries
 from zkdash.zookeeper.admin import CommandTarget
 from zkdash.zookeeper.admin.commands import ProbeClient
 
@@ -59,12 +59,11 @@ def leads(server, at, was, epoch=None):
 
 @pytest.mark.parametrize("stored_epoch", [None, 0, 3])
 def test_each_election_is_listed_without_an_epoch(stored_epoch):
-    changes = [leads(server, at, ServerState.FOLLOWER, stored_epoch) for at, server in enumerate("xyx")]
+    changes = [leads(server, 60_000 * at, ServerState.FOLLOWER, stored_epoch) for at, server in enumerate("xyx")]
 
-    elections = list(_find_elections(changes))
+    entries = list_entries([], changes, since=-1)
 
-    assert [election.subject for election in elections] == ["x", "y", "x"]
-    assert not any("epoch" in election.what for election in elections)
+    assert [entry.text for entry in entries] == ["x elected leader", "y elected leader", "x elected leader"]
 
 
 def test_leader_that_was_only_silent_is_not_elected_again():

@@ -113,7 +113,7 @@ async def test_event_has_the_same_words_on_every_page(site: Site) -> None:
     lists = {"/": "recent", "/clusters/a": "alerts", "/clusters/a/charts": "marks", "/timeline?view=events": "events"}
     for path, id in lists.items():
         listed = part(await site.text(path), id, "</section>")
-        ending = "<" if path in ("/", "/clusters/a") else "."  # rows of a chronology have no full stop
+        ending = "." if path.endswith("charts") else "<"  # rows of a chronology have no full stop
         assert f"zk2 writes slowly{ending}" in listed, path
         assert "its disk" not in listed, path
 

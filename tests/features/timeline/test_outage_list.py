@@ -30,15 +30,16 @@ from zkdash.common.tags import ClusterIdentity
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.recorder.changes import Operation
-from zkdash.features.timeline import outage_list, queries
+from zkdash.features.timeline import outage_list
 from zkdash.features.timeline.address import parse_address, spell_out_defaults
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
+from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.rules.rule import Impact
 from zkdash.status.outage_counts import keep_one_for_each_failure
 from zkdash.status.outage_log import OutageLog
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
-from zkdash.store import Store, server_history
+from zkdash.store import server_history
 from zkdash.store.outages import OutageKind
 from zkdash.store.rows import to_row
 from zkdash.web.components.lanes import LaneSpan, merge_lanes
@@ -288,7 +289,7 @@ async def test_elections_are_a_filter_of_all_events(site: Site) -> None:
     assert {"All events", "Elections"} <= set(re.findall(r'aria-current="true">([^<]+)', page))
 
 
-async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -> None:
+async def test_elections_and_lost_sessions_can_be_listed_alone(site: Site) -> None:
     leader, follower, now = ServerState.LEADER, ServerState.FOLLOWER, now_ms()
     changes = [
         ServerStateChange("a-us", "zk1", now - 50 * HOUR_MS, None, leader, epoch=1),
@@ -301,14 +302,14 @@ async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -
     await site.recorded(STARTED + 1)
 
     elections = re.sub("<[^>]*>", "", await site.text("/timeline?view=elections"))
-    assert re.findall(r"zk\d elected leader.*", elections) == ["zk2 elected leader (epoch 2). Previous leader: zk1."]
+    assert re.findall(r"zk\d elected leader.*", elections) == ["zk2 elected leader (epoch 2)"]
+    assert "Previous leader: zk1" in elections
     sessions = await site.text("/timeline?view=sessions")
     assert (sessions.count('<li class="event '), "A client froze" in sessions) == (1, True)
     assert "Recording is off" in await site.text("/timeline?view=changes")
 
 
-async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.features.timeline.views.POLL_INTERVAL_MS", 0)
+async def test_elections_and_lost_sessions_arrive_live(site: Site) -> None:
     pages = "/timeline?view=elections", "/timeline?view=sessions"
     async with await site.listen(pages[0]) as elections, await site.listen(pages[1]) as sessions:
         assert "elected leader" not in await message(elections)
@@ -316,19 +317,13 @@ async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: 
 
         elected = ServerStateChange("a-us", "zk2", now_ms() - 5000, ServerState.FOLLOWER, ServerState.LEADER, epoch=2)
         await site.platform.store.write(server_history.add_state_changes, [to_row(elected)])
+        site.bus.publish(SERVER_STATES_RECORDED, {"a-us"})
+        await message_with(elections, "elected leader (epoch 2)")
+
         what = EventKind.APPLICATION, Cause.APPLICATION
         site.platform.events.record(Observation("a-us", now_ms(), *what, subject="sessions", reason="A client froze"))
 
-        await message_with(elections, "elected leader (epoch 2)")
         await message_with(sessions, "A client froze")
-
-
-async def test_leaders_of_a_period_come_with_the_last_one_before(store: Store) -> None:
-    changes = [ServerStateChange("prod", f"zk{at}", at, None, ServerState.LEADER) for at in (1, 2, 3, 4)]
-    changes.append(ServerStateChange("other", "zk9", 3, None, ServerState.LEADER))
-    await store.write(server_history.add_state_changes, [to_row(change) for change in changes])
-    rows = await store.read(queries.find_leader_changes, ["prod"], 3, 4, 10)
-    assert [row["server"] for row in rows] == ["zk2", "zk3"]
 
 
 async def test_changes_arrive_live_without_what_the_visitor_may_not_see(site: Site) -> None:
@@ -352,16 +347,6 @@ async def test_cluster_without_a_quorum_is_red_before_its_session_is_lost(site: 
     await report_rule(site, "a-us", "no-leader")
     page = await site.text("/timeline")
     assert "glyph--lost" in page.partition('id="outages"')[2].partition("</li>")[0]
-
-
-async def test_event_says_what_happened_and_not_which_rule_is_true(site: Site) -> None:
-    rule = {"rule": "restarted", "subject": "zk2", "severity": Severity.INFO}
-    reason = "zk2 restarted in the last 5 minutes"
-    site.platform.events.record(Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, reason=reason, **rule))
-    await site.recorded(STARTED + 1)
-    page = await site.text("/timeline?view=events")
-    assert "zk2 restarted." in page
-    assert "in the last" not in page
 
 
 async def test_earlier_share_link_still_lists_events_and_a_new_one_shows_the_outages(site: Site) -> None:

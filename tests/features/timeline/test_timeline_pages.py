@@ -230,15 +230,15 @@ def test_timeline_url_can_be_parsed_again(view: TimelineQuery) -> None:
 
 
 async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    find, may_read = site.platform.events.find, asyncio.Event()
+    read_activity, may_read = views.read_activity, asyncio.Event()
 
-    async def slow_find(**filters: Any) -> object:
+    async def read_slowly(*arguments: Any, **options: Any) -> object:
         await may_read.wait()
-        return await find(**filters)
+        return await read_activity(*arguments, **options)
 
     async with await site.listen(EVENTS) as viewer:
         await message(viewer)
-        monkeypatch.setattr(site.platform.events, "find", slow_find)
+        monkeypatch.setattr(views, "read_activity", read_slowly)
         async with site.platform.store.begin():  # so that the event is only recorded afterwards
             site["a"].drop("the cable")
             update = await message_with(viewer, "lane__bar--suspended")
@@ -261,5 +261,17 @@ async def test_open_page_links_to_the_events_that_have_left_it(site: Site, monke
     monkeypatch.setattr(views, "EVENTS_PER_PAGE", 4)
     async with await site.listen(EVENTS) as viewer:
         assert "Older" not in await message(viewer)
-        site["a"].drop()
-        await message_with(viewer, 'href="/timeline?view=events&amp;range=1h&amp;before=2">Older')
+        late = Observation("a", now_ms() - 60_000, EventKind.APPLICATION, Cause.APPLICATION, reason="the oldest")
+        site.platform.events.record(late)
+        update = await message_with(viewer, ">Older")
+    assert "he oldest" not in update
+    assert "he oldest" in await site.text(unescape(re.search(r'rel="next" href="([^"]+)"', update)[1]))
+
+
+@READS
+async def test_link_of_an_earlier_version_continues_before_its_event(shared_site: Site) -> None:
+    at_by_id = {event.id: event.at for event in shared_site.bus.heard["Event.recorded!"]}
+    ids = [int(found) for found in ROW.findall(await shared_site.text("/timeline?before=3"))]
+
+    assert ids == sorted((id for id, at in at_by_id.items() if at <= at_by_id[2]), reverse=True)
+    assert not ROW.findall(await shared_site.text("/timeline?before=1"))

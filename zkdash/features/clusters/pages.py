@@ -147,8 +147,7 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
     await views.refresh_sparkline_history(cluster.name, watched_ms)  # the sparklines are drawn from this cache
 
     period = TimelineQuery(range=choose_time_range(cluster, alerts, watched_ms, now))
-    changes_since = min(period.since(now), now - RECENT_EVENTS_PERIOD_MS)
-    newest = await visible.unfiltered.server_states.newest_between(cluster.name, changes_since, now)
+    newest = await visible.unfiltered.server_states.newest_between(cluster.name, period.since(now), now)
     lanes = await chart_marks.read_lanes_since_first_probe(
         visible, cluster, servers, newest, since=period.since(now), until=now, live_span_ms=period.live
     )
@@ -159,7 +158,7 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
         availability=drop_redundant_windows(availability),
         lanes=lanes,
         outage=await read_outage_context(visible, cluster.name, outages, now),
-        recent_events=await render_recent_events(visible, cluster.name, newest.changes, outages),
+        recent_events=await render_recent_events(visible, cluster.name, outages),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -11,20 +11,18 @@ from markupsafe import Markup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import now_ms
 from zkdash.common.words import listed
-from zkdash.ensemble.names import name_servers_on_shared_hosts
-from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.status.outage_parts import join_parts
 from zkdash.status.outages import Outage
+from zkdash.store.activity import ActivityFilter
+from zkdash.web.components.activity import read_activity
 from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, sort_by_time
-from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, name_excuse
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.urls import url_for_incident, url_for_outage
 from zkdash.web.core.visibility import Visible
 
 MAX_LINES = 8
-MAX_READ_EVENTS = 4 * MAX_LINES
-"""More events are read than listed, because some get no line."""
 RECENT_EVENTS_PERIOD_MS = 24 * 3_600_000
 SAME_LINE_MS = 10_000
 MAX_NAMED_ROUTES = 4
@@ -36,24 +34,22 @@ class SentNotification(NamedTuple):
     incident_id: int
 
 
-async def render_recent_events(
-    visible: Visible, cluster: str, changes: Sequence[ServerStateChange], outages: Iterable[Outage]
-) -> Markup:
-    """Render a cluster's latest events, with its servers' changes and its outages. Raises StoreUnavailable."""
+async def render_recent_events(visible: Visible, cluster: str, outages: Iterable[Outage]) -> Markup:
+    """Render a cluster's latest rows of the timeline, with its outages and notifications. Raises StoreUnavailable."""
     since = now_ms() - RECENT_EVENTS_PERIOD_MS
-    events = await visible.events.find(clusters=[cluster], since=since, limit=MAX_READ_EVENTS)
+    page = await read_activity(visible, ActivityFilter(clusters=[cluster]), since=since, limit=MAX_LINES)
     alerts = visible.unfiltered.alerts.current.get(cluster)
     # These alerts aren't worded for the reader, who may not be allowed to read a note.
     without_notes = [replace(alert, acknowledged_note="") for group in alerts.groups for alert in group.incidents]
 
     entries = [
-        *(entry for entry in list_entries(events[::-1], changes, since) if entry.at and entry.at >= since),
+        *(row.entry for row in reversed(page.rows)),
         *describe_notifications(_list_sent(visible, alerts)),
         *list_acknowledgements(without_notes),
         *describe_outages(outages),
     ]
     newest = sort_by_time(entries)[::-1][:MAX_LINES]
-    ids = name_servers_on_shared_hosts(visible.unfiltered.ensemble.latest(cluster))
+    ids = map_to_brief_names(visible.unfiltered.ensemble.latest(cluster))
     return fragment("clusters/_recent_events.html", entries=newest, ids=ids, is_store_unavailable=False)
 
 

@@ -15,7 +15,6 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import later
-from zkdash.ensemble.names import name_servers_on_shared_hosts
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.features.overview.cards import MAX_UNGROUPED_CLUSTERS, Cards
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
@@ -26,6 +25,7 @@ from zkdash.web.components.chronology import SAME_FACT_MS, list_entries
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.server_names import map_to_brief_names
 
 MAX_LINES = 8
 MAX_CACHED_EVENTS = 200
@@ -123,7 +123,7 @@ class RecentEvents:
                 "overview/_recent.html",
                 lines=self._list_lines(Reader(self._dashboard, viewer), names),
                 label=lambda name: self._cards[name].label,
-                server_ids=lambda name: name_servers_on_shared_hosts(self._dashboard.ensemble.latest(name)),
+                server_ids=lambda name: map_to_brief_names(self._dashboard.ensemble.latest(name)),
             )
         return self._html_cache[key]
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from zkdash.common.events import Cause, EventKind
+from zkdash.ensemble.names import add_server_ids
 from zkdash.features.timeline.outage_page.lookup import require_outage
 from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.features.timeline.story_view import (
@@ -20,6 +21,7 @@ from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
 from zkdash.web.core.rendering import render
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import STATE_WORDS, name_event_state
@@ -68,6 +70,7 @@ async def _require_event_or_redirect(request: web.Request) -> Event:
 async def _render_event_page(request: web.Request, event: Event) -> web.Response:
     visible = visible_to(request)
     headline = "client sessions expired" if event.subject == SESSIONS_SUBJECT else format_event_title(event)
+    headline = add_server_ids(headline, map_to_brief_names(visible.unfiltered.ensemble.latest(event.cluster)))
     earlier_events = await visible.events.find(clusters=[event.cluster], before=event.id, limit=MAX_NEIGHBOURING_EVENTS)
     later_events = await visible.events.find(clusters=[event.cluster], after=event.id, limit=MAX_NEIGHBOURING_EVENTS)
     return render(

@@ -7,7 +7,7 @@ from markupsafe import Markup
 
 from zkdash.common.events import State
 from zkdash.common.priority import give_way, in_slices
-from zkdash.features.timeline.address import TimelineAddress, parse_address
+from zkdash.features.timeline.address import TimelineAddress, View, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
 from zkdash.web.components.page_filter import parse_page_filter
 from zkdash.web.core.permissions import is_for_share_link
@@ -51,15 +51,22 @@ async def show_timeline(request: web.Request) -> web.Response:
         ranges=RANGE_WORDS,
         names=[*watched_names, *unwatched_names],
         cluster=cluster,
+        sees_clients=cluster is not None and cluster.may_see_clients(),
         cluster_menu=keep_range_in_tabs(address.filters),
         states={state: state for state in State},
         content=content,
+        rows=await views.render_rows(content),
+        unprobed_count=_count_unprobed_clusters(visible, content) if address.view is View.ELECTIONS else 0,
         lacks_recent_events=visible.events.lacks_recent,
         lanes=lanes,
         lane_rows=lane_rows,
         is_shared=is_for_share_link(request),
         max_outages=MAX_OUTAGES_SHOWN,
     )
+
+
+def _count_unprobed_clusters(visible: Visible, content: TimelineView) -> int:
+    return sum(cluster.name in content.segments and not cluster.config.probe for cluster in visible.clusters)
 
 
 async def _render_lane_rows(

@@ -21,20 +21,23 @@ from zkdash.common.priority import in_slices
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline.address import TimelineAddress, View
-from zkdash.features.timeline.happenings import Happenings, read_elections, read_znode_changes
+from zkdash.features.timeline.happenings import Happenings, read_znode_changes
 from zkdash.features.timeline.lane_groups import ClusterLane, LaneGroup, group_lanes, to_own_group
 from zkdash.features.timeline.outage_list import OutageList, OutagesOfPeriod, read_outages_of_period, read_page
+from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.rules.rule import Impact
 from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.model import Problem
 from zkdash.status.review import SETTLING_TIME_MS
 from zkdash.status.topics import OUTAGES_CHANGED
 from zkdash.status.wording import name_problem
+from zkdash.store.activity import ActivityFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.timeline.events import SESSIONS_SUBJECT, Event, LaneSegment
+from zkdash.timeline.events import SESSIONS_SUBJECT, LaneSegment
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.timeline.wording import MAX_FIRING_DELAY_MS, date_events, describe_event
+from zkdash.timeline.wording import MAX_FIRING_DELAY_MS
 from zkdash.web.components import lanes
+from zkdash.web.components.activity import ActivityPage, ActivityRow, list_transitions, read_activity
 from zkdash.web.components.lanes import (
     MAX_MARKED_INCIDENTS,
     LaneSpan,
@@ -48,8 +51,9 @@ from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update, render_again
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.rendering import cache_markup, fragment
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.time_range import TimelineQuery
-from zkdash.web.core.urls import get_base_path
+from zkdash.web.core.urls import get_base_path, may_open
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -57,12 +61,20 @@ MAX_CACHED_LANES = 5000
 MAX_CACHED_ROWS = 1000
 """How many rendered rows are cached, for all views together. Rendering rows takes longer than reading them."""
 EVENTS_PER_PAGE = 100
-"""The number of events per page."""
+"""The number of rows per page."""
 MAX_LATEST_TRANSITIONS = 20
-MAX_LATER_EVENTS = 2000
-"""How many events after a time range are searched for failures that began within it."""
+MIN_TIME_OF_PAGE_MS = 10**12
+"""A lower `before` is the id of an event."""
 UNREADABLE_DATABASE = "The database can't be read, so past events are missing here. Current states are still accurate."
-RECORD_TOPICS = EVENT_RECORDED, OUTAGES_CHANGED, INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, CLUSTERS_CHANGED
+RECORD_TOPICS = (
+    EVENT_RECORDED,
+    SERVER_STATES_RECORDED,
+    OUTAGES_CHANGED,
+    INCIDENT_CHANGED,
+    DELIVERY_CHANGED,
+    SILENCE_CHANGED,
+    CLUSTERS_CHANGED,
+)
 """The messages after which a view must be read again."""
 MAX_SHORT_PERIOD_MS = 36 * HOUR_MS
 TICKS_OF_SHORT_PERIOD = 8
@@ -76,7 +88,7 @@ TIMELINE: web.AppKey[TimelineViews] = web.AppKey("timeline")
 
 @dataclass(frozen=True, slots=True)
 class TimelineView:
-    """A view with its content for people with these permissions. `rows` are rendered events by id."""
+    """A view with its content for people with these permissions."""
 
     address: TimelineAddress
     permissions: Permissions
@@ -86,22 +98,21 @@ class TimelineView:
     period: OutagesOfPeriod = field(default_factory=OutagesOfPeriod)
     outages: OutageList = field(default_factory=OutageList)
     happenings: Happenings = field(default_factory=Happenings)
-    rows: Mapping[int, Markup] = field(default_factory=dict)
-    has_older_events: bool = False
+    activity: ActivityPage = field(default_factory=ActivityPage)
+    incident_id_by_event: Mapping[int, int] = field(default_factory=dict)
+    is_recorded_elsewhere: bool = False
+    """Whether another replica records the changes of servers, so that no message announces them."""
     may_have_more_incidents: bool = False
     error: str = ""
     read_at: int = 0
 
     @property
-    def oldest_event_id(self) -> int | None:
-        """The id of the oldest event on this page; the next page continues before it."""
-        return min(self.rows, default=None)
-
-    @property
     def is_polled(self) -> bool:
         """Whether its content may change without one of the RECORD_TOPICS."""
-        if self.address.view in (View.ELECTIONS, View.CHANGES) or self.period.is_incomplete:
+        if self.address.view is View.CHANGES or self.period.is_incomplete:
             return True
+        if self.address.view in (View.EVENTS, View.ELECTIONS):
+            return self.is_recorded_elsewhere
         selected = self.outages.selected  # its steps include what probes see
         return selected is not None and self.read_at - selected.end_as_of(self.read_at) < SETTLING_TIME_MS
 
@@ -206,18 +217,16 @@ class TimelineViews(SitePart):
         since, until = address.filters.since(now), address.filters.until(now)
 
         segments = await visible.events.lanes(find_matching_clusters(visible, address), since, until)
-        incident_filter = IncidentFilter(
-            clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until + MAX_FIRING_DELAY_MS
-        )
-        incidents = await visible.alerts.find_incidents(incident_filter, MAX_MARKED_INCIDENTS)
+        incidents, may_have_more_incidents = await _read_marked_incidents(visible, address, since, until)
         return TimelineView(
             address=address,
             permissions=permissions,
             segments=segments,
-            incidents=group_by_cluster(incident for incident in incidents if incident.began_at <= until),
-            may_have_more_incidents=len(incidents) == MAX_MARKED_INCIDENTS,
+            incidents=group_by_cluster(incidents),
+            may_have_more_incidents=may_have_more_incidents,
             maintenance=await visible.outages.read_maintenance(list(segments), since, until + VIEW_MAX_AGE_MS),
             period=await read_outages_of_period(visible, list(segments), since, until),
+            is_recorded_elsewhere=not self._dashboard.replicas.is_active,
             read_at=now,
         )
 
@@ -227,55 +236,51 @@ class TimelineViews(SitePart):
         address = view.address
         if address.view is View.OUTAGES:
             outages = await read_page(visible, view.period.rows, address, view.read_at)
-            transitions = {} if view.period.rows else await self._read_latest_transitions(view, visible)
-            return replace(view, outages=outages, rows=transitions)
-        if address.view in (View.EVENTS, View.SESSIONS):
-            return await self._add_events(view, visible)
+            view = replace(view, outages=outages)
+            return view if view.period.rows else await self._add_latest_transitions(view, visible)
 
-        clusters = [cluster for cluster in visible.clusters if cluster.name in view.segments]
-        since, until = address.filters.since(view.read_at), address.filters.until(view.read_at)
-        if address.view is View.ELECTIONS:
-            return replace(view, happenings=await read_elections(visible, clusters, since, until))
-        return replace(view, happenings=await read_znode_changes(self._recorder, clusters, since, address.filters.end))
+        since = address.filters.since(view.read_at)
+        if address.view is View.CHANGES:
+            clusters = [cluster for cluster in visible.clusters if cluster.name in view.segments]
+            changes = await read_znode_changes(self._recorder, clusters, since, address.filters.end)
+            return replace(view, happenings=changes)
 
-    async def _add_events(self, view: TimelineView, visible: Visible) -> TimelineView:
-        filters = view.address.filters
-        is_about_sessions = view.address.view is View.SESSIONS
-        events = await visible.events.find(
-            clusters=_to_cluster_filter(visible, view.address),
-            states=None if is_about_sessions else filters.states or None,
-            subjects=[SESSIONS_SUBJECT] if is_about_sessions else None,
-            since=filters.since(view.read_at),
-            until=filters.end,
-            before=filters.before,
-            limit=EVENTS_PER_PAGE + 1,
-        )
-        if not is_about_sessions and not filters.states:
-            events = await _add_failures_recorded_later(events, view, visible)
-        rows = await self._render_events(events[:EVENTS_PER_PAGE], visible)
-        return replace(view, rows=rows, has_older_events=len(events) > EVENTS_PER_PAGE)
+        until = await _find_end_of_page(visible, address)
+        filters = _to_activity_filter(visible, address)
+        page = await read_activity(visible, filters, since=since, until=until, limit=EVENTS_PER_PAGE)
+        return await self._add_activity(view, page)
 
-    async def _read_latest_transitions(self, view: TimelineView, visible: Visible) -> dict[int, Markup]:
-        """Return the transitions to the states in the lanes. After a quiet period, they are older than that."""
+    async def _add_latest_transitions(self, view: TimelineView, visible: Visible) -> TimelineView:
+        """Add the transitions to the states in the lanes. After a quiet period, they are older than that."""
         ids = {segment.event_id for lane in view.segments.values() for segment in lane if segment.event_id}
         if not ids:
-            return {}
+            return view
         events = await visible.events.find(ids=heapq.nlargest(MAX_LATEST_TRANSITIONS, ids))
-        return await self._render_events(events, visible)
+        return await self._add_activity(view, list_transitions(events))
 
-    async def _render_events(self, events: Sequence[Event], visible: Visible) -> dict[int, Markup]:
-        """Return the rows by id, with what happened last at the top. That isn't the order of recording."""
-        incidents = await self._dashboard.alerts.find_incidents_opened_by([event.id for event in events])
-        incident_id_by_event = {incident.opened_event_id: incident.id for incident in incidents}
+    async def _add_activity(self, view: TimelineView, page: ActivityPage) -> TimelineView:
+        event_ids = [event.id for row in page.rows for event in row.events]
+        incidents = await self._dashboard.alerts.find_incidents_opened_by(event_ids)
+        return replace(view, activity=page, incident_id_by_event={each.opened_event_id: each.id for each in incidents})
 
-        time_by_id = date_events(events)
+    async def render_rows(self, view: TimelineView) -> dict[str, Markup]:
+        """Return the rows of a view's list of events, by the ids of their elements."""
+        visible = Visible(self._dashboard, view.permissions)
+        names_by_cluster = {
+            cluster: tuple(self._name_servers(cluster).items())
+            for cluster in {row.cluster for row in view.activity.rows}
+        }
         rows = {}
-        async for event in in_slices(sorted(events, key=lambda event: (time_by_id[event.id], event.id), reverse=True)):
-            label = visible.clusters.label(event.cluster)
-            rows[event.id] = self._render_event_row(
-                event, time_by_id[event.id], label, incident_id_by_event.get(event.id)
-            )
+        async for row in in_slices(view.activity.rows):
+            incident_ids = tuple(view.incident_id_by_event.get(event.id) for event in row.events)
+            label = visible.clusters.label(row.cluster)
+            url = row.entry.source_url if may_open(row.entry.source_url) else ""
+            names = names_by_cluster[row.cluster]
+            rows[row.element_id] = self._render_event_row(row, label, url, incident_ids, names)
         return rows
+
+    def _name_servers(self, cluster: str) -> dict[str, str]:
+        return map_to_brief_names(self._dashboard.ensemble.latest(cluster))
 
     # Lanes
 
@@ -329,10 +334,11 @@ class TimelineViews(SitePart):
                 if condition.impact is not Impact.NONE and condition.problem is not Problem.NEVER_CONNECTED:
                     failure = name_problem(condition)
 
+            incidents = view.incidents.get(name, ())
             lanes_by_cluster[name] = ClusterLane(
                 name=name,
                 spans=spans,
-                incidents=view.incidents.get(name, ()),
+                incidents=_name_subjects(incidents, self._name_servers(name)) if incidents else (),
                 record_counts=view.period.count_by_kind(name),
                 current_state="lost" if failure else current_state,
                 failure=failure,
@@ -386,28 +392,53 @@ def _to_cluster_filter(visible: Visible, address: TimelineAddress) -> list[str] 
     return find_matching_clusters(visible, address)
 
 
-async def _add_failures_recorded_later(events: list[Event], view: TimelineView, visible: Visible) -> list[Event]:
-    """Add the rules that fired after a past time range, for what began within it. The highest id stays first."""
-    filters = view.address.filters
-    if filters.end is None:
-        return events
+def _to_activity_filter(visible: Visible, address: TimelineAddress) -> ActivityFilter:
+    clusters = _to_cluster_filter(visible, address)
+    if address.view is View.ELECTIONS:
+        return ActivityFilter(clusters, only_elections=True)
+    if address.view is View.SESSIONS:
+        return ActivityFilter(clusters, subjects=[SESSIONS_SUBJECT])
+    # The oldest share links were made for a list without the changes of servers, and must not show more.
+    return ActivityFilter(clusters, states=address.filters.states or None, only_events=not visible.policy.details)
 
-    later = await visible.events.find(
-        clusters=_to_cluster_filter(visible, view.address),
-        since=filters.end,
-        until=filters.end + MAX_FIRING_DELAY_MS,
-        before=filters.before,
-        by_time=True,
-        limit=MAX_LATER_EVENTS,
+
+async def _find_end_of_page(visible: Visible, address: TimelineAddress) -> int | None:
+    """Return the time (UTC ms) before which a page's rows are. In links of earlier versions, `before` is an id."""
+    before, end = address.filters.before, address.filters.end
+    if before is None:
+        return end
+    if before < MIN_TIME_OF_PAGE_MS:
+        older = await visible.events.find(clusters=_to_cluster_filter(visible, address), before=before, limit=1)
+        before = older[0].at + 1 if older else 0
+    return before if end is None else min(before, end)
+
+
+async def _read_marked_incidents(
+    visible: Visible, address: TimelineAddress, since: int, until: int
+) -> tuple[list[Incident], bool]:
+    """Return the alerts that began by `until` (UTC ms), and whether there may be more."""
+    filters = IncidentFilter(
+        clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until + MAX_FIRING_DELAY_MS
     )
-    time_by_id = date_events([*events, *later])
-    begun = [event for event in later if filters.since(view.read_at) <= time_by_id[event.id] < filters.end]
-    return sorted([*events, *begun], key=lambda event: event.id, reverse=True)
+    incidents = await visible.alerts.find_incidents(filters, MAX_MARKED_INCIDENTS)
+    may_have_more = len(incidents) == MAX_MARKED_INCIDENTS
+    if may_have_more and address.filters.end is not None:  # later ones may have displaced those of the range
+        incidents = [incident for incident in incidents if incident.opened_at >= until]
+        incidents += await visible.alerts.find_incidents(replace(filters, until=until), MAX_MARKED_INCIDENTS)
+    return [incident for incident in incidents if incident.began_at <= until], may_have_more
 
 
-def _render_event_row(event: Event, at: int, label: str, incident_id: int | None) -> Markup:
-    """Render an event of the cluster with this label, which happened `at` (UTC ms)."""
-    description = describe_event(event)
-    return fragment(
-        "timeline/_event.html", event=event, at=at, label=label, incident_id=incident_id, description=description
-    )
+def _name_subjects(incidents: Iterable[Incident], names: Mapping[str, str]) -> list[Incident]:
+    return [replace(each, subject=names[each.subject]) if each.subject in names else each for each in incidents]
+
+
+def _render_event_row(
+    row: ActivityRow,
+    label: str,
+    url: str,
+    incident_ids: tuple[int | None, ...],
+    server_names: tuple[tuple[str, str], ...],
+) -> Markup:
+    """Render a row of the cluster with this label. `incident_ids` are the alerts that each of its events opened."""
+    alerts = zip(row.events, incident_ids, strict=True)
+    return fragment("timeline/_event.html", row=row, label=label, url=url, alerts=alerts, ids=dict(server_names))

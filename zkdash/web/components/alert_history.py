@@ -50,6 +50,8 @@ class Entry:
     """The alerts that only say the same again."""
     event_id: int | None = None
     has_failed: bool = False
+    keeps_addresses: bool = False
+    """Whether it's about the addresses of servers, so that their names can't stand in for them."""
     edit_url: str = ""
     """Where operators of `edit_clusters` can change it."""
     edit_clusters: Sequence[str] = ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS
 from zkdash.alerts.incidents import NO_LEADER, STATE_RULES, SUSPENDED, Incident
@@ -16,7 +17,7 @@ from zkdash.common.words import as_sentence, capitalise
 from zkdash.ensemble.server_states import STATES_WITHOUT_RESPONSE, ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.status.evidence import RESTART_DETECTION_MS
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import date_events, describe_event, find_condition_start, is_momentary
+from zkdash.timeline.wording import date_events, describe_event, is_momentary
 from zkdash.web.components.alert_history import Entry, EntryKind, sort_by_time
 from zkdash.web.core.urls import url_for_event, url_for_incident, url_for_server
 from zkdash.web.core.words import choose_alert_symbol, choose_event_symbol, explain_incident, format_alert_name
@@ -38,6 +39,14 @@ _FAILURE_WORDS = {
     ServerState.NOT_PROBED: "is no longer probed",
 }
 _RUNNING_STATES = (ServerState.READ_ONLY, ServerState.NOT_SERVING, ServerState.ODD)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerEntry(Entry):
+    """A change of a server. `previous_leader` is only set for an election, if it's known."""
+
+    is_election: bool
+    previous_leader: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,11 +134,22 @@ def _find_server_fact(step: _AlertStep, facts: Sequence[tuple[ServerStateChange,
 def _describe_changes(changes: Sequence[ServerStateChange], since: int) -> list[tuple[ServerStateChange, Entry]]:
     lasting = _merge_changes(changes, since)
     still_leads = find_resumed_leaders(lasting)
+    previous_leaders = _find_previous_leaders([change for change in lasting if change not in still_leads])
     return [
-        (change, _describe_change(change, still_leads.get(change)))
+        (change, _describe_change(change, still_leads.get(change), previous_leaders.get(change, "")))
         for change in lasting
-        if (_is_news(change) if change.at > since else change.now.fails)
+        if (_is_news(change) or change in previous_leaders if change.at > since else change.now.fails)
     ]
+
+
+def _find_previous_leaders(changes: Sequence[ServerStateChange]) -> dict[ServerStateChange, str]:
+    """Return who led before each change that proves an election, by another leader or another epoch."""
+    leaders = (change for change in changes if change.now is ServerState.LEADER)
+    return {
+        change: previous.server
+        for previous, change in pairwise(leaders)
+        if (change.epoch != previous.epoch if change.epoch and previous.epoch else change.server != previous.server)
+    }
 
 
 def _merge_changes(changes: Sequence[ServerStateChange], since: int) -> list[ServerStateChange]:
@@ -166,10 +186,14 @@ def _is_news(change: ServerStateChange) -> bool:
     return change.was is not change.now or change.restarted or change.kept_running or change.now is ServerState.LEADER
 
 
-def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Entry:
+def _describe_change(change: ServerStateChange, still_leads: bool | None, previous_leader: str) -> Entry:
     """Describe a change. `still_leads` is None unless the server responds as the leader that it was before."""
     details = ["Restarted"] if change.restarted and change.was is not change.now else []
-    if not change.now.serves:
+    is_election = bool(previous_leader) or (still_leads is None and _seems_elected(change))
+    if is_election:
+        words = "elected leader while not monitored" if change.was is None else "elected leader"
+        words += "" if change.epoch is None else f" (epoch {change.epoch})"
+    elif not change.now.serves:
         words = "has a TLS error" if change.is_tls_failure else _FAILURE_WORDS[change.now]
         if change.why and change.now is not ServerState.NOT_SERVING:  # whose reason says the same again
             details.append(as_sentence(change.why))
@@ -184,21 +208,26 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Ent
         details.append("Still the leader" if still_leads else "Another server is the leader now")
     elif change.restarted and change.was is change.now:
         words = "restarted"
-    elif change.now is ServerState.LEADER:
-        words = "elected leader" if change.epoch is None else f"elected leader (epoch {change.epoch})"
     elif change.was is not None and change.was.serves:
         words = f"changed from {change.was} to {change.now}"
     else:
         words = "is back up"
 
-    return Entry(
+    return ServerEntry(
         at=change.began_at,
         kind=EntryKind.SERVERS,
         text=f"{change.server} {words}",
         detail=". ".join(details),
         symbol=_choose_server_symbol(change.now),
         source_url=url_for_server(change.cluster, change.server),
+        is_election=is_election,
+        previous_leader=previous_leader,
     )
+
+
+def _seems_elected(change: ServerStateChange) -> bool:
+    has_only_restarted = change.restarted and change.was is change.now
+    return change.now is ServerState.LEADER and not (change.kept_serving or change.kept_running or has_only_restarted)
 
 
 def _choose_server_symbol(state: ServerState) -> str:
@@ -230,6 +259,7 @@ def _describe_event(event: Event) -> Entry:
         symbol=choose_event_symbol(event),
         event_id=event.id,
         source_url=url_for_event(event.id),
+        keeps_addresses=event.cause is Cause.STARTING,
     )
 
 
@@ -251,14 +281,12 @@ def _list_alert_steps(alerts: Sequence[Incident], events: Sequence[Event]) -> It
     time_by_id = date_events(events)
     for event in events:
         if event.kind is EventKind.RULE and event.id not in alert_event_ids:
-            is_start = event.cause is Cause.FIRING
-            began_at = find_condition_start(event.reason, event.reason_phrases, fired_at=event.at)
             yield _AlertStep(
                 entry=replace(_describe_event(event), at=time_by_id[event.id]),
                 rule=event.rule,
                 subject=event.subject,
-                is_start=is_start,
-                changed_at=began_at if is_start else event.at,
+                is_start=event.cause is Cause.FIRING,
+                changed_at=time_by_id[event.id],
                 event_id=event.id,
             )
 

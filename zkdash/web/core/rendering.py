@@ -47,6 +47,7 @@ from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.maintenance_menu import find_menu_maintenance, find_menu_silences
 from zkdash.web.core.permissions import current_person, get_policy, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
 from zkdash.web.core.urls import url_for
@@ -321,6 +322,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "label": visible_to(request).clusters.label,
         "server_ids": lambda cluster: name_servers_on_shared_hosts(request.app[ZKDASH].ensemble.latest(cluster)),
         "brief_server_ids": lambda cluster: name_servers_by_id_alone(request.app[ZKDASH].ensemble.latest(cluster)),
+        "server_names": lambda cluster: map_to_brief_names(request.app[ZKDASH].ensemble.latest(cluster)),
         "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "menu_silences": partial(find_menu_silences, visible_to(request)),
         "board": request.app[FRAME_RENDERER],

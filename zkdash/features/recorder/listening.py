@@ -198,8 +198,11 @@ class ListeningRecorder(Recorder):
 
             if time.monotonic() - began > STABLE_CONNECTION_S:
                 delay_s = MIN_RECONNECT_DELAY_S
-            await asyncio.sleep(delay_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
-            delay_s = min(2 * delay_s, MAX_RECONNECT_DELAY_S)
+            if self.container.is_connected():
+                await asyncio.sleep(delay_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
+                delay_s = min(2 * delay_s, MAX_RECONNECT_DELAY_S)
+            while not self.container.is_connected():  # noqa: ASYNC110 - each attempt needs zkdash's session
+                await asyncio.sleep(MIN_RECONNECT_DELAY_S)
 
     async def _listen_to_any_server(self) -> None:
         """Listen to the first server that accepts the connection, usually the leader. Never returns."""

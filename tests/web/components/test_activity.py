@@ -125,6 +125,17 @@ async def test_filter_shows_a_subset(shared_site: Site, filters: dict[str, Any],
     assert [row.element_id for row in await read_all(see(shared_site), 3, **filters)] == expected
 
 
+@pytest.mark.postgresql
+async def test_pages_and_elections_work_on_postgresql(postgresql, tmp_path) -> None:
+    async with running_site(tmp_path, "a", "b", store_url=postgresql.new_database()) as site:
+        await record(site, invent_history("a"))
+        rows = await read_all(see(site), 1000)
+
+        assert await read_all(see(site), 7) == rows
+        elections = [row.element_id for row in rows if "elected leader" in row.entry.text]
+        assert [row.element_id for row in await read_all(see(site), 2, only_elections=True)] == elections
+
+
 @READS
 async def test_servers_of_hidden_clusters_have_no_rows(shared_site: Site) -> None:
     assert {row.cluster for row in await read_all(see(shared_site, "a"), 1000)} == {"a"}

@@ -50,6 +50,7 @@ def failing(site: Site, error: Exception, monkeypatch: pytest.MonkeyPatch) -> No
         raise error
 
     monkeypatch.setattr(site.platform.events, "find", find)
+    monkeypatch.setattr("zkdash.features.timeline.views.read_activity", lambda *_, **filters: find(**filters))
 
 
 @READS

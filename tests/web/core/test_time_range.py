@@ -57,7 +57,7 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
     site["a"].time_out()
     await site.recorded(4)
     html = await site.text("/timeline?view=events")
-    assert re.findall(r'class="state__word">(\w+)', html.partition('id="events"')[2])[:3] == [
+    assert re.findall(r"<span>Session (\w+)", html.partition('id="events"')[2])[:3] == [
         "LOST",
         "SUSPENDED",
         "CONNECTED",

@@ -173,7 +173,7 @@ async def read_server_names(site, alert_id):
         "card": await find(site, "/", r'title="zk3[^"]* is down">.*?<b>(.*?)</b>'),
         "alerts": await find(site, "/alerts", r'Server down</strong>.*?<span class="mono">(.*?)</span>'),
         "alert": await find(site, f"/alerts/incidents/{alert_id}", r"<h1>.*?:\s*([\w:]+) is down"),
-        "server": await find(site, "/clusters/a/servers/zk3:2181", r'id="server-state".*?>\s*([\w:]+) down'),
+        "server": await find(site, "/clusters/a/servers/zk3:2181", r'id="server-state".*?<span>([\w:]+) down'),
     }
 
 

@@ -52,10 +52,10 @@ class AlertCard:
 
 
 def build_alert_card(
-    visible: Visible, alert: Incident, problem: IncidentGroup, server_names: Mapping[str, str]
+    visible: Visible, alert: Incident, problem: IncidentGroup, name_by_address: Mapping[str, str]
 ) -> AlertCard:
     """`alert` is open, and part of `problem`."""
-    card = _describe_alert(visible, alert, problem, server_names)
+    card = _describe_alert(visible, alert, problem, name_by_address)
     cluster = visible.clusters.get(alert.cluster)
     if cluster is None:
         return card
@@ -95,7 +95,7 @@ def _is_named_after(condition: ClusterCondition, alert: Incident) -> bool:
 
 
 def _describe_alert(
-    visible: Visible, alert: Incident, problem: IncidentGroup, server_names: Mapping[str, str]
+    visible: Visible, alert: Incident, problem: IncidentGroup, name_by_address: Mapping[str, str]
 ) -> AlertCard:
     lookup = visible.alerts.names_of_clusters
     is_waiting = not alert.is_acknowledged and not is_wholly_silenced(alert, problem.incidents, visible.unfiltered)
@@ -104,9 +104,9 @@ def _describe_alert(
         symbol=choose_alert_symbol(alert.rule, alert.severity),
         word=name_incident(alert, lookup),
         since=alert.began_at,
-        sentence=add_server_ids(explain_incident(alert), server_names),
-        impact=add_server_ids(build_wording_from_rule(alert).affected, server_names),
-        step=FirstStep(add_server_ids(find_advice(alert, lookup), server_names)) if visible.policy.advice else None,
+        sentence=add_server_ids(explain_incident(alert), name_by_address),
+        impact=add_server_ids(build_wording_from_rule(alert).affected, name_by_address),
+        step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],
         silencing=silencing,
         is_outage_unsilenced=silencing.is_silenced and not _is_outage_silenced(visible, alert),

@@ -55,7 +55,7 @@ async def render_alert_page(
 
     group = await _find_group(alerts, incident)
     problem = keep_simultaneous(group, incident)
-    server_names = name_servers_of_alerts(dashboard, [incident])
+    name_by_address = name_servers_of_alerts(dashboard, [incident])
     notifications = await read_or_none(dashboard, read_notification_history(alerts, problem.incidents, problem))
     since = incident.opened_at - _EARLIER_INCIDENTS_WITHIN_MS
     no_earlier_words = await read_or_none(
@@ -71,9 +71,9 @@ async def render_alert_page(
         incident_name=name_incident(incident, alerts.names_of_clusters),
         cluster_reader=visible.clusters.get(incident.cluster),
         clusters=clusters,
-        server_names=server_names,
+        name_by_address=name_by_address,
         # The card
-        card=build_alert_card(visible, incident, problem, server_names) if incident.is_open else None,
+        card=build_alert_card(visible, incident, problem, name_by_address) if incident.is_open else None,
         others=[other for other in problem.incidents if other.id != incident.id],
         known_at=alerts.find_time_of_last_data(incident),
         application_url=build_application_url,

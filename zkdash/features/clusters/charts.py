@@ -106,7 +106,7 @@ async def show_charts(request: web.Request) -> web.Response:
         cluster_menu=keep_range_in_tabs(chart_query.time),
         forms={"" if name == "charts" else name: title for name, title in DISPLAY_TITLES.items()},
         servers=all_servers,
-        server_names=name_servers_briefly(ensemble) if ensemble is not None else {},
+        name_by_address=name_servers_briefly(ensemble) if ensemble is not None else {},
         selected_servers=servers,
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_error=redact_store_error(request, dashboard.history.trouble),

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
-from zkdash.ensemble.names import name_servers_briefly
 from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.web.components.labels import list_traits
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
 from zkdash.web.core import Dashboard
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.visibility import Visible
 
 
@@ -77,9 +77,8 @@ def name_servers_of_alerts(dashboard: Dashboard, alerts: Iterable[Incident]) -> 
     """Return the names that cards use for the servers that these alerts may be about, by address."""
     names: dict[str, str] = {}
     for cluster in {alert.cluster for alert in alerts if not is_about_data(alert.rule)}:
-        if ensemble := dashboard.ensemble.latest(cluster):
-            names |= name_servers_briefly(ensemble)
-    return {address: name for address, name in names.items() if name != address}
+        names |= map_to_brief_names(dashboard.ensemble.latest(cluster))
+    return names
 
 
 def build_acknowledgement_filter(

@@ -46,7 +46,7 @@ async def wait_for_alert_page(site: Site, cluster: str, rule: str) -> str:
     path = f"/alerts/incidents/{alert.id}"
 
     async def is_notified() -> bool:
-        return bool(re.search("Notified oncall|to oncall.*Delivered", await site.text(path), re.DOTALL))
+        return bool(re.search("Notified oncall|>oncall</b>.*Delivered", await site.text(path), re.DOTALL))
 
     await until(is_notified)
     await site.settled()

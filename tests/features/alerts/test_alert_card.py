@@ -60,7 +60,7 @@ async def recover(site):
 @pytest.mark.parametrize("alert_id", [AT_RISK, SERVER_DOWN])
 async def test_each_alert_of_a_dead_server_has_its_card_and_notifications(site, alert_id):
     async def is_delivered():
-        return "to pager Delivered" in await read_notifications(site, alert_id)
+        return re.search("pager Critical: .* Delivered", await read_notifications(site, alert_id))
 
     await until(is_delivered)
     card, notifications = await read_card(site, alert_id), await read_notifications(site, alert_id)
@@ -109,8 +109,8 @@ async def test_second_failure_and_the_first_each_show_their_own_notifications(si
     await set_servers(site, "a", "leader, down, follower")
     await report_server(site, "a", "quorum-at-risk", "", Severity.WARNING)
 
-    assert "to pager" not in await read_notifications(site, 3)
-    assert "to pager" in await read_notifications(site, SERVER_DOWN)
+    assert "pager Critical" not in await read_notifications(site, 3)
+    assert "pager Critical" in await read_notifications(site, SERVER_DOWN)
     first = await read(site, SERVER_DOWN, '<div class="alert-page".*')
     assert "zk3 was down for" in first
     assert "Now firing: no fault tolerance left" in first
@@ -124,7 +124,7 @@ async def test_other_rule_has_its_own_card_beside_a_dead_server(site):
 
     assert card.startswith("High latency for")
     assert "zk3" not in card
-    assert "to pager" not in await read_notifications(site, 3)
+    assert "pager Critical" not in await read_notifications(site, 3)
 
 
 @pytest.mark.parametrize(("edition", "shows_servers"), [(THIRD_EDITION, False), (CURRENT_EDITION, True)])

@@ -67,7 +67,7 @@ async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator
         await delivered(running)
 
         async def is_notified() -> bool:
-            return "to ops Delivered" in Page(await running.text(page)).line
+            return bool(re.search("ops Critical: .* Delivered", Page(await running.text(page)).line))
 
         await until(is_notified, what="the notification")
         yield running
@@ -132,7 +132,7 @@ async def test_open_incident_shows_cause_cluster_and_notifications(shared_site: 
         text = await shared_site.text(page)
         assert ("a: zk2:2181 is down" if "/incidents/" in page else "Server down a") in Page(text).line
         assert "zk2:2181 does not answer." in text
-        assert ("to ops Delivered" if "/incidents/" in page else "Notified ops") in Page(text).line
+        assert ("ops Critical: zk2:2181 in a is down" if "/incidents/" in page else "Notified ops") in Page(text).line
     assert "SeverityCritical" in Page(text).line
 
 
@@ -150,7 +150,7 @@ async def test_an_incidents_page_shows_each_notification_once(shared_site: Site)
 
     text = await shared_site.text(f"/alerts/incidents/{fired_incident.id}")
 
-    assert Page(text).text.count("to ops") == 1
+    assert Page(text).line.count("ops Critical") == 1
     assert "Notified ops" not in text
 
 
@@ -161,7 +161,7 @@ async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, the
 
     async def shown() -> bool:
         text = await site.text(f"/alerts/incidents/{fired_incident.id}")
-        return re.search("to ops (Rejected|Failed) · .*400", Page(text).line) is not None
+        return re.search("ops Critical: .* (Rejected|Failed) · .*400", Page(text).line) is not None
 
     await until(shown, what="the answer")
 

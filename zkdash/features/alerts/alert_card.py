@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.incidents import LOST, NO_LEADER, Incident
 from zkdash.alerts.silences import find_silences_of_incident
-from zkdash.alerts.wording import build_wording_from_rule, find_advice
+from zkdash.alerts.wording import build_wording_from_rule, describe_observation, find_advice
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Severity
+from zkdash.common.events import Severity, explain
 from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.failures import FirstStep
 from zkdash.ensemble.names import add_server_ids
@@ -87,6 +87,14 @@ def build_alert_card(
     )
 
 
+def describe_what_was_seen(alert: Incident, name_by_address: Mapping[str, str]) -> str:
+    """Explain an alert without its rule's advice, which is the card's next step."""
+    is_current = alert.firing or not alert.is_open
+    if alert.is_from_rule and is_current and not is_momentary(alert.rule):
+        return add_server_ids(explain(alert.cause, describe_observation(alert)), name_by_address)
+    return add_server_ids(explain_incident(alert), name_by_address)
+
+
 def _is_named_after(condition: ClusterCondition, alert: Incident) -> bool:
     """Return whether the cluster's status says what the alert's problem is now."""
     is_about_servers = condition.is_lost_unplanned or condition.problem in _PROBLEMS_OF_SERVERS
@@ -104,7 +112,7 @@ def _describe_alert(
         symbol=choose_alert_symbol(alert.rule, alert.severity),
         word=name_incident(alert, lookup),
         since=alert.began_at,
-        sentence=add_server_ids(explain_incident(alert), name_by_address),
+        sentence=describe_what_was_seen(alert, name_by_address),
         impact=add_server_ids(build_wording_from_rule(alert).affected, name_by_address),
         step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],

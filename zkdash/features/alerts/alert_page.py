@@ -11,7 +11,7 @@ from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, get_cause_name, 
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
-from zkdash.features.alerts.alert_card import build_alert_card
+from zkdash.features.alerts.alert_card import build_alert_card, describe_what_was_seen
 from zkdash.features.alerts.delivery_rows import DeliveryList, read_delivery_list
 from zkdash.features.alerts.incident_lists import MAX_LISTED
 from zkdash.features.notes.audiences import ScopedNote, list_choices, read_public_notes
@@ -74,6 +74,7 @@ async def render_alert_page(
         name_by_address=name_by_address,
         # The card
         card=build_alert_card(visible, incident, problem, name_by_address) if incident.is_open else None,
+        observation=describe_what_was_seen(incident, name_by_address),
         others=[other for other in problem.incidents if other.id != incident.id],
         known_at=alerts.find_time_of_last_data(incident),
         application_url=build_application_url,
@@ -139,10 +140,14 @@ async def _read_activity(visible: Visible, incident: Incident, problem: Incident
     events = await visible.events.find(ids=[alert.opened_event_id for alert in problem.incidents])
     entries = await _read_server_entries(visible, incident, problem)
     for alert in problem.incidents:
+        fired, *later = list_alert_entries(alert, events)
+        first_severity = next((event.severity for event in events if event.id == alert.opened_event_id), None)
+        fired = replace(fired, detail=(first_severity or alert.severity).capitalize())
+
         href = "" if alert.id == incident.id else url_for_incident(alert.id)
         is_of_other_path = alert.cluster != incident.cluster and not alert.is_shared
         prefix = f"{visible.clusters.label(alert.cluster)}: " if is_of_other_path else ""
-        entries += [replace(each, text=prefix + each.text, href=href) for each in list_alert_entries(alert, events)]
+        entries += [replace(each, text=prefix + each.text, href=href) for each in (fired, *later)]
     return sort_by_time([*entries, *list_acknowledgements(problem.incidents)])[::-1]
 
 

@@ -25,6 +25,7 @@ SHARED_STYLESHEETS = (
     *(
         f"css/pages/{page}.css"
         for page in (
+            "alert",
             "apps",
             "bare",
             "cluster",

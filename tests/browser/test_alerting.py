@@ -28,9 +28,9 @@ def test_an_incident_is_acknowledged_without_javascript(site: ZkDashProcess, ope
     page.locator("#act").get_by_label("Your name").fill("Ada")
     page.get_by_role("button", name="Add your name").click()
     expect(page.locator("#acknowledged")).to_contain_text("by Ada")
-    page.get_by_role("button", name="Remove acknowledgement").click()
-    expect(page.locator("#acknowledged")).to_be_empty()
     expect(page.locator("#act").get_by_label("Your name")).to_have_value("Ada")
+    page.get_by_role("button", name="Remove acknowledgement").click()
+    expect(page.locator("#acknowledged")).to_have_text("No")
 
 
 def test_silence_can_be_created_and_ended_by_keyboard(site: ZkDashProcess, page: Page) -> None:
@@ -130,12 +130,11 @@ def test_hook_only_runs_after_a_question(zkdash, page, tmp_path):
 def test_acknowledgement_by_another_user_keeps_typed_note(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/alerts/incidents/1"))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
-    page.locator("#notes > summary").click()
     page.get_by_label("Note for your team").fill("half a no")
     request(site.port, "POST", "/alerts/incidents/1/acknowledge", headers=OUR_FORM, body=b"by=Grace")
     expect(page.locator("#acknowledged")).to_contain_text("by Grace")
     expect(page.get_by_label("Note for your team")).to_have_value("half a no")
     page.get_by_label("Note for your team").clear()
-    expect(page.get_by_label("Note for your team")).to_have_count(0)
+    expect(page.get_by_role("button", name="Remove acknowledgement")).to_be_visible()
     request(site.port, "POST", "/alerts/incidents/1/unacknowledge", headers=OUR_FORM)
-    expect(page.locator("#acknowledged")).to_be_empty()
+    expect(page.locator("#acknowledged")).to_have_text("No")

@@ -42,8 +42,6 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     same_page.keyboard.type("never incident")
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(site.url("/alerts/incidents/1"))
-    tab_to(same_page, " ".join(same_page.locator("#notes > summary").inner_text().split()))
-    same_page.keyboard.press("Enter")
     tab_to(same_page, "Your name")
     same_page.keyboard.type("Ada")
     same_page.keyboard.press("Enter")
@@ -53,7 +51,7 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     tab_to(same_page, "Remove acknowledgement")
     same_page.keyboard.press("Enter")
     expect(same_page.locator("#done")).to_have_text("Acknowledgement removed.")
-    expect(same_page.locator("#acknowledged")).to_be_empty()
+    expect(same_page.locator("#acknowledged")).to_have_text("No")
     keys(same_page, "go")
     expect(same_page).to_have_url(site.url("/"))
 

@@ -17,7 +17,7 @@ from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import serving
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
-from tests.support.website.trouble import set_servers
+from tests.support.website.trouble import report_server, set_servers
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.verdict import Health, Verdict
@@ -293,7 +293,7 @@ async def test_first_screen_says_what_is_wrong_with_50_of_300_clusters(async_bro
         await expect(cards).to_have_count(50)
 
 
-@pytest.mark.parametrize("url", ["/clusters/a/charts", "/timeline?cluster=a", "/clusters/a/no-such-page"])
+@pytest.mark.parametrize("url", ["/clusters/a/charts", "/timeline?cluster=a", "/clusters/a/servers/none"])
 async def test_bar_says_that_a_cluster_is_failing_until_it_recovers(async_browser, tmp_path, url):
     async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
         warnings = []
@@ -307,8 +307,29 @@ async def test_bar_says_that_a_cluster_is_failing_until_it_recovers(async_browse
         await expect(line).to_have_count(0)
 
         await set_servers(site, "a", "leader, 3 × follower, down")
-        await expect(line).to_contain_text(re.compile("Degraded for .* 4 of 5 servers are serving", re.DOTALL))
+        await expect(line).to_contain_text(re.compile(r"Degraded\s+for .* 4 of 5 servers are serving", re.DOTALL))
 
         await set_servers(site, "a", "leader, 4 × follower")
         await expect(line).to_have_count(0)
         assert warnings == []
+
+
+async def test_dead_server_is_acknowledged_from_the_first_screen_of_a_phone(async_browser, tmp_path):
+    async with site_with_page(async_browser, tmp_path, "a") as (site, page):
+        await set_servers(site, "a", "leader, 3 × follower, down")
+        await report_server(site, "a", "server-down", "zk5:2181", Severity.CRITICAL)
+        await page.set_viewport_size({"width": 390, "height": 664})
+        await page.goto(str(site.client.make_url("/alerts/incidents/1")))
+
+        for text in ("zk5 is down", "Check that ZooKeeper is running on zk5."):
+            await expect(page.get_by_text(text).first).to_be_in_viewport(ratio=1)
+        await expect(page.get_by_role("button", name="Acknowledge")).to_be_in_viewport(ratio=1)
+
+        await page.get_by_role("button", name="Acknowledge").click()
+        await page.get_by_role("link", name="Add your name").click()
+        await page.get_by_label("Your name").fill("Ada")
+        await page.get_by_label("Note for your team").fill("half a no")
+        await report_server(site, "a", "server-down", "zk5:2181", None)
+
+        await expect(page.locator("#incident")).to_contain_text("zk5 was down for")
+        await expect(page.get_by_label("Note for your team")).to_have_value("half a no")

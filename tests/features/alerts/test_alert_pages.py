@@ -355,11 +355,11 @@ async def test_incident_is_acknowledged_with_a_plain_form_that_remembers_the_nam
     assert 'id="done"' in page
     assert "by Ada" in page
     assert "on it" in page
-    assert 'value="Ada"' in page
     assert 'id="done"' not in await site.text(where)
     code, where, _ = await post(site, f"/alerts/incidents/{fired_incident.id}/unacknowledge")
     assert code == 303
     assert (await site.platform.alerts.incident(fired_incident.id)).acknowledged_at is None
+    assert 'value="Ada"' in await site.text(where)
 
 
 async def test_one_click_acknowledges_and_a_name_can_be_added_later(site: Site) -> None:

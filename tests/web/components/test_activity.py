@@ -5,21 +5,26 @@ from __future__ import annotations
 import random
 import re
 from collections.abc import AsyncIterator, Iterable
+from dataclasses import replace
 from typing import Any
 
 import pytest
+from yarl import URL
 
 from tests.support.fakes.ensembles import HEALTHY
 from tests.support.website.html import Page
 from tests.support.website.people import person
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
-from zkdash.common.clock import now_ms
+from zkdash.access.policies import FIRST_EDITION_PAGE
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.timeline.address import parse_address
+from zkdash.features.timeline.views import TIMELINE
 from zkdash.store import server_history
 from zkdash.store.activity import ActivityFilter
 from zkdash.store.rows import from_row, to_row
@@ -142,6 +147,17 @@ async def test_servers_of_hidden_clusters_have_no_rows(shared_site: Site) -> Non
     assert not await read_all(see(shared_site, "a"), 1000, clusters=["b"])
 
 
+@READS
+async def test_oldest_share_links_get_no_changes_of_servers(shared_site: Site) -> None:
+    permissions = replace(see(shared_site).permissions, policy=FIRST_EDITION_PAGE)
+    address, _problems = parse_address(URL("?view=events").query)
+
+    rows = (await shared_site.find(TIMELINE).read(address, permissions)).activity.rows
+
+    assert rows
+    assert all(row.event for row in rows)
+
+
 async def test_page_reads_about_what_it_shows_and_finds_a_late_rule_among_many(tmp_path, monkeypatch) -> None:
     async with running_site(tmp_path, "a", "b") as site:
         flapping = [ServerStateChange("b", "zk1", START + n * MINUTE_MS, FOLLOWER, DOWN) for n in range(2, 600)]
@@ -153,6 +169,17 @@ async def test_page_reads_about_what_it_shows_and_finds_a_late_rule_among_many(t
         assert len(read) < 20
         (late,) = await read_all(see(site), 1, until=START + MINUTE_MS)
         assert (late.at, late.event.rule) == (START + 1, "fsync")
+
+
+async def test_later_alerts_do_not_displace_the_marks_of_a_past_range(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("zkdash.features.timeline.views.MAX_MARKED_INCIDENTS", 1)
+    async with running_site(tmp_path, "a") as site:
+        times = {"zk1": START + 10_000, "zk2": START + 5 * MINUTE_MS}
+        await record(site, [rule("a", at, "fsync", server, since=at) for server, at in times.items()])
+
+        page = await site.text(f"/timeline?from={format_iso_time(START)}&to={format_iso_time(START + MINUTE_MS)}")
+
+    assert "lane__incident" in page.partition('id="lane-a"')[2].partition('class="legend"')[0]
 
 
 async def test_dead_server_is_the_newest_row_and_has_one_name(tmp_path) -> None:

@@ -86,7 +86,7 @@ SHOWN_BY_1_3 = {
     "/": "remarks receivers",
     "/?view=wall": "remarks receivers",
     "/timeline?view=outages&cluster=shop": "remarks receivers",
-    "/timeline?view=events": "clients",
+    "/timeline?view=events": "clients advice",  # the planter has reasons without phrases that end with advice
     "/alerts": "remarks receivers advice",
     "/alerts/history": "remarks receivers advice",
     "/alerts/incidents/{warning}": "remarks receivers owners clients advice",

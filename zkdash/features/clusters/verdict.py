@@ -22,6 +22,7 @@ from zkdash.web.components.cluster_status import build_status_view
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
 from zkdash.web.core import Dashboard, words
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.facts import ClusterFacts
 
@@ -72,6 +73,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         warnings=list(words.list_warnings(ensemble)),
         notes=list(words.list_unreachable_servers(ensemble)),
         alerts=alerts,
+        name_by_address=map_to_brief_names(ensemble),
         impact=context.impact,
         recovered=None if _has_failed_since(context.recovered, condition) else context.recovered,
     )

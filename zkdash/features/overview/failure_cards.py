@@ -25,6 +25,7 @@ from zkdash.web.components.notified import AlertSummary, NotificationLine
 from zkdash.web.components.outage import AffectedClients
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.words import format_alert_name
 from zkdash.zookeeper.facts import ClusterFacts
 
@@ -111,6 +112,7 @@ class FailureCards:
             marks=marks,
             details=details,
             describe_observation=describe_observation,
+            name_by_address=map_to_brief_names(condition.ensemble),
             # Who knows about it
             alerts=alerts_by_name[first.cluster.name],
             notified=_merge_notifications(alerts_by_name.values()),

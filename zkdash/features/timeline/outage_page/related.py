@@ -90,7 +90,7 @@ async def vouch_for_time(visible: Visible, cluster: str, since: int, until: int)
     return (
         f"None in the previous {format_duration(monitored_ms)} of monitoring."
         if monitored_ms
-        else "Not monitored before this outage."
+        else "Not monitored before then."
     )
 
 

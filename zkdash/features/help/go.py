@@ -32,6 +32,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.components.client_finder import CLIENT_FINDER, FoundClient, FoundClients
+from zkdash.web.components.open_alerts import name_servers_of_alerts
 from zkdash.web.core import CHILDREN, SHARE_MODES, ZKDASH, Dashboard, menus, urls
 from zkdash.web.core.page_address import resolve_page
 from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
@@ -225,17 +226,19 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
         incidents = await viewer.alerts.find_incidents(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
     except StoreUnavailable:
         return ()
-    status_keywords = "alert incident " + ("open active firing" if is_open else "resolved over")
+    keywords = "alert incident " + ("open active firing" if is_open else "resolved over")
+    name_by_address = name_servers_of_alerts(viewer.unfiltered, incidents)
+    subjects = [name_by_address.get(incident.subject, incident.subject) for incident in incidents]
     hits = [
         Hit(
-            f"{viewer.clusters.label(incident.cluster)}: {format_alert_name(incident)} {incident.subject}".rstrip(),
+            f"{viewer.clusters.label(incident.cluster)}: {format_alert_name(incident)} {subject}".rstrip(),
             href=urls.url_for_incident(incident.id),
             note=f"alert {incident.id}",
-            keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {status_keywords}",
+            keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {incident.subject} {keywords}",
             display_state=SEVERITY_DISPLAY_STATES.get(incident.severity, "") if is_open else "",
             rank=incident.severity.rank if is_open else 0,
         )
-        for incident in incidents
+        for incident, subject in zip(incidents, subjects, strict=True)
     ]
     return await select_best_hits(typed_text, hits, MAX_HITS_PER_KIND)
 

@@ -39,8 +39,8 @@ class ReaderPolicy(NamedTuple):
     """Forms, exports and the API."""
     details: bool = True
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
-    alert_context: bool = True
-    """On an alert's page, the states of the cluster's servers, and more previous occurrences than the last."""
+    server_context: bool = True
+    """The servers' states and all previous occurrences on an alert's page, and all six charts on a server's."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
@@ -61,9 +61,9 @@ def choose_page_policy(edition: int, *, is_about_clients: bool, is_about_alert: 
     """Return the policy of a link to one page, live or as a snapshot."""
     if edition > SECOND_EDITION:
         policy = LINK_ABOUT_CLIENTS if is_about_clients else LINK
-        return policy._replace(alert_context=edition > THIRD_EDITION)
+        return policy._replace(server_context=edition > THIRD_EDITION)
     policy = FIRST_EDITION_PAGE if edition == FIRST_EDITION else SECOND_EDITION_PAGE
-    return policy._replace(owners=is_about_alert, alert_context=False)
+    return policy._replace(owners=is_about_alert, server_context=False)
 
 
 def narrow_to_outage_page(policy: ReaderPolicy) -> ReaderPolicy:

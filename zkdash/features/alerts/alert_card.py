@@ -67,7 +67,7 @@ def build_alert_card(
         return replace(card, application=application, impact=impact)
 
     condition = visible.status.get(cluster.name)
-    if not visible.policy.alert_context or not _is_named_after(condition, alert):
+    if not visible.policy.server_context or not _is_named_after(condition, alert):
         return card
 
     step = find_connection_step(cluster, condition.ensemble)

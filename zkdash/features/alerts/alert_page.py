@@ -152,7 +152,7 @@ async def _read_activity(visible: Visible, incident: Incident, problem: Incident
 
 
 async def _read_server_entries(visible: Visible, incident: Incident, problem: IncidentGroup) -> list[Entry]:
-    if get_cause_name(incident.rule) != CauseGroup.OUTAGE or not visible.policy.alert_context:
+    if get_cause_name(incident.rule) != CauseGroup.OUTAGE or not visible.policy.server_context:
         return []
 
     since = min(alert.began_at for alert in problem.incidents) - SAME_FACT_MS

@@ -49,6 +49,7 @@ from zkdash.znodes.reader import ClusterReader
 
 FSYNC = "fsynctime"
 SERVER_CHARTS = tuple(CHART_BY_METRIC[each] for each in (LATENCY, REQUESTS, CONNECTIONS, FSYNC, OUTSTANDING, ZNODES))
+_CHARTS_OF_OLD_LINKS = tuple(chart for chart in SERVER_CHARTS if chart.metric not in (REQUESTS, ZNODES))
 MAX_CHANGES_SINCE_SERVING = 8
 _MAX_CURRENT_AGE_MS = 2 * MINUTE_MS
 """The recorded values of a serving server count as current for this long."""
@@ -78,7 +79,8 @@ async def show_server(request: web.Request) -> web.Response:
     has_figures = sample is not None and sample.ok
     measured = sample if has_figures else ensemble.last_serving_samples.get(server.name)
 
-    metrics = tuple(chart.metric for chart in SERVER_CHARTS)
+    charts = SERVER_CHARTS if get_policy(request).server_context else _CHARTS_OF_OLD_LINKS
+    metrics = tuple(chart.metric for chart in charts)
     query = ChartQuery(cluster.name, TimelineQuery(range="1h"), servers=(server.name,), metrics=metrics)
     lanes = await read_lanes(
         visible_to(request), cluster, [server.name], query.time.since(now), now, live_span_ms=query.time.live
@@ -103,7 +105,7 @@ async def show_server(request: web.Request) -> web.Response:
         summary=summary,
         step=None if summary.is_serving else _choose_step(request, cluster, ensemble, server),
         alert=choose_server_alert(alerts, server.name),
-        charts=SERVER_CHARTS,
+        charts=charts,
         chart_query=query,
         lanes=lanes,
         panel=panel,

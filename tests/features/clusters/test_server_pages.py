@@ -19,9 +19,10 @@ from tests.support.fakes.clock import skip_ahead
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.until import until
 from tests.support.website.html import Page
-from tests.support.website.share_links import share
+from tests.support.website.share_links import creating_links_of_edition, share
 from tests.support.website.site import READS, Site, message_with, running_site
 from tests.support.website.trouble import report_rule
+from zkdash.access.policies import CURRENT_EDITION, THIRD_EDITION
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, State
 from zkdash.common.sentences import Sentence, to_phrases
@@ -363,6 +364,14 @@ async def test_server_page_starts_folded_and_links_to_its_own_alert(own_site: Si
     assert re.findall(r'<details class="chart-group" id="([a-z-]+)" open', html) == []
     assert 'id="server-metrics" open' in await own_site.text(f"{here}?q=fsync")
     assert "Open alert" in (await own_site.text(f"/clusters/a/servers/{SECOND}")).partition('id="server"')[2]
+
+
+@pytest.mark.parametrize(("edition", "chart_count"), [(THIRD_EDITION, 4), (CURRENT_EDITION, 6)])
+async def test_old_link_to_a_server_keeps_its_four_charts(own_site, edition, chart_count):
+    with creating_links_of_edition(edition):
+        link = await share(own_site, f"/clusters/a/servers/{THIRD}")
+
+    assert (await own_site.text(link)).count("<h3") == chart_count
 
 
 async def test_settings_and_next_step_are_not_shared(own_site: Site) -> None:

@@ -287,7 +287,8 @@ async def test_sections_of_the_manual_are_found_by_everyday_words(site, words, s
 
 @READS
 async def test_text_can_be_searched_in_the_data_of_znodes(site: Site) -> None:
-    assert "/search?data=db7.example" in Page(await site.text("/go?q=db7.example", headers=OF_THE_BOX)).links
+    hits = Page(await site.text("/go?q=db7.example", headers=OF_THE_BOX))
+    assert "/search?data=db7.example&run=again" in hits.links
 
 
 @READS

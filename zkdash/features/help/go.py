@@ -525,7 +525,7 @@ def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -
         return ()
 
     def offer(field: str, noun: str) -> Hit:
-        query = {field: typed_text, "cluster": current_cluster.name if current_cluster else None}
+        query = {field: typed_text, "cluster": current_cluster.name if current_cluster else None, "run": "again"}
         href = urls.with_query(urls.url_for("/search"), query)
         return Hit(f"Search znode {noun} for “{typed_text}”", href, "reads the whole tree")
 

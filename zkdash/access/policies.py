@@ -40,7 +40,7 @@ class ReaderPolicy(NamedTuple):
     details: bool = True
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
     server_context: bool = True
-    """The servers' states and all previous occurrences on an alert's page, and all six charts on a server's."""
+    """Servers' states in *All events* and on an alert's page, all its previous occurrences, a server's six charts."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))

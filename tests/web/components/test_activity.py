@@ -16,7 +16,7 @@ from tests.support.website.html import Page
 from tests.support.website.people import person
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
-from zkdash.access.policies import FIRST_EDITION_PAGE
+from zkdash.access.policies import THIRD_EDITION, choose_page_policy
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.common.sentences import Sentence, to_phrases
@@ -148,8 +148,9 @@ async def test_servers_of_hidden_clusters_have_no_rows(shared_site: Site) -> Non
 
 
 @READS
-async def test_oldest_share_links_get_no_changes_of_servers(shared_site: Site) -> None:
-    permissions = replace(see(shared_site).permissions, policy=FIRST_EDITION_PAGE)
+async def test_links_of_released_versions_get_no_changes_of_servers(shared_site: Site) -> None:
+    policy = choose_page_policy(THIRD_EDITION, is_about_clients=False, is_about_alert=False)
+    permissions = replace(see(shared_site).permissions, policy=policy)
     address, _problems = parse_address(URL("?view=events").query)
 
     rows = (await shared_site.find(TIMELINE).read(address, permissions)).activity.rows

@@ -398,8 +398,8 @@ def _to_activity_filter(visible: Visible, address: TimelineAddress) -> ActivityF
         return ActivityFilter(clusters, only_elections=True)
     if address.view is View.SESSIONS:
         return ActivityFilter(clusters, subjects=[SESSIONS_SUBJECT])
-    # The oldest share links were made for a list without the changes of servers, and must not show more.
-    return ActivityFilter(clusters, states=address.filters.states or None, only_events=not visible.policy.details)
+    only_events = not visible.policy.server_context
+    return ActivityFilter(clusters, states=address.filters.states or None, only_events=only_events)
 
 
 async def _find_end_of_page(visible: Visible, address: TimelineAddress) -> int | None:

@@ -323,9 +323,10 @@ async def test_dead_server_is_acknowledged_from_the_first_screen_of_a_phone(asyn
 
         for text in ("zk5 is down", "Check that ZooKeeper is running on zk5."):
             await expect(page.get_by_text(text).first).to_be_in_viewport(ratio=1)
-        await expect(page.get_by_role("button", name="Acknowledge")).to_be_in_viewport(ratio=1)
+        acknowledge = page.locator("#incident").get_by_role("button", name="Acknowledge")
+        await expect(acknowledge).to_be_in_viewport(ratio=1)
 
-        await page.get_by_role("button", name="Acknowledge").click()
+        await acknowledge.click()
         await page.get_by_role("link", name="Add your name").click()
         await page.get_by_label("Your name").fill("Ada")
         await page.get_by_label("Note for your team").fill("half a no")

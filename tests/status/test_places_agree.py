@@ -335,3 +335,12 @@ async def test_all_places_count_an_outage_of_two_paths_once(site):
 
     assert len((await read_json(site, "outages"))["outages"]) == 2
     await assert_all_show(site, read_records, "1 outage")
+
+
+async def test_recovery_is_not_shown_below_the_next_failure(site):
+    await block_writes_briefly(site, "a")
+    assert "Recovered after" in await site.text("/clusters/a")
+
+    await set_servers(site, "a", "leader, follower, down")
+
+    assert "Recovered after" not in await site.text("/clusters/a")

@@ -27,14 +27,16 @@ def name_servers_on_shared_hosts(status: EnsembleStatus | None) -> Mapping[str, 
 
 def name_servers_briefly(status: EnsembleStatus) -> Mapping[str, str]:
     """Return the name of each server for narrow places: "zk1", or "server.1"."""
-    return {**shorten_server_names(status.servers), **name_servers_by_id_alone(status)}
+    by_id = {name: f"server.{server_id}" for name, server_id in _find_ids_on_shared_hosts(status).items()}
+    return {**shorten_server_names(status.servers), **by_id}
 
 
-def name_servers_by_id_alone(status: EnsembleStatus | None) -> Mapping[str, str]:
-    """Return "server.1" for each member that shares its host with another, if its ID is known."""
+def map_to_brief_names(status: EnsembleStatus | None) -> dict[str, str]:
+    """Return the brief names for `add_server_ids`, by the addresses in stored texts, with or without their IDs."""
     if status is None:
         return {}
-    return {name: f"server.{server_id}" for name, server_id in _find_ids_on_shared_hosts(status).items()}
+    names = name_servers_briefly(status)
+    return {**names, **{with_id: names[address] for address, with_id in name_servers_on_shared_hosts(status).items()}}
 
 
 def _find_ids_on_shared_hosts(status: EnsembleStatus) -> dict[str, int]:

@@ -11,6 +11,7 @@ from markupsafe import Markup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import now_ms
 from zkdash.common.words import listed
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.status.outage_parts import join_parts
 from zkdash.status.outages import Outage
 from zkdash.store.activity import ActivityFilter
@@ -18,7 +19,6 @@ from zkdash.web.components.activity import read_activity
 from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, sort_by_time
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, name_excuse
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.urls import url_for_incident, url_for_outage
 from zkdash.web.core.visibility import Visible
 

@@ -10,6 +10,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import explain
 from zkdash.ensemble.connection_advice import CONNECTING_HELP, SERVERS_HELP, find_connection_step
 from zkdash.ensemble.failures import FirstStep, are_all_members_known, choose_first_step
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters.outage_context import OutageContext
 from zkdash.features.overview.failure_cards import Additions, FailureCards
@@ -22,7 +23,6 @@ from zkdash.web.components.cluster_status import build_status_view
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
 from zkdash.web.core import Dashboard, words
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.facts import ClusterFacts
 

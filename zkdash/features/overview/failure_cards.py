@@ -13,6 +13,7 @@ from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.wording import describe_observation
 from zkdash.ensemble.connection_advice import CHECK_PATH, find_connection_step
 from zkdash.ensemble.failures import FirstStep, are_all_members_known
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.features.overview.cards import Cards, Element
 from zkdash.features.overview.failures import Failure, Failures
 from zkdash.features.overview.public_notes import PublicNotes
@@ -25,7 +26,6 @@ from zkdash.web.components.notified import AlertSummary, NotificationLine
 from zkdash.web.components.outage import AffectedClients
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.words import format_alert_name
 from zkdash.zookeeper.facts import ClusterFacts
 

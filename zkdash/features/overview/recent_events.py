@@ -15,6 +15,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import later
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.features.overview.cards import MAX_UNGROUPED_CLUSTERS, Cards
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
@@ -25,7 +26,6 @@ from zkdash.web.components.chronology import SAME_FACT_MS, list_entries
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.server_names import map_to_brief_names
 
 MAX_LINES = 8
 MAX_CACHED_EVENTS = 200

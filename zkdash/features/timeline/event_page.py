@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from zkdash.common.events import Cause, EventKind
-from zkdash.ensemble.names import add_server_ids
+from zkdash.ensemble.names import add_server_ids, map_to_brief_names
 from zkdash.features.timeline.outage_page.lookup import require_outage
 from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.features.timeline.story_view import (
@@ -21,7 +21,6 @@ from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
 from zkdash.web.core.rendering import render
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import STATE_WORDS, name_event_state

@@ -19,6 +19,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline.address import TimelineAddress, View
 from zkdash.features.timeline.happenings import Happenings, read_znode_changes
@@ -51,7 +52,6 @@ from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update, render_again
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.rendering import cache_markup, fragment
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import get_base_path, may_open
 from zkdash.web.core.visibility import Visible

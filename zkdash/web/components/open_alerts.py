@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.web.components.labels import list_traits
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
 from zkdash.web.core import Dashboard
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.visibility import Visible
 
 

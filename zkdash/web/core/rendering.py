@@ -27,7 +27,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
-from zkdash.ensemble.names import add_server_ids, name_servers_on_shared_hosts
+from zkdash.ensemble.names import add_server_ids, map_to_brief_names, name_servers_on_shared_hosts
 from zkdash.web.core import (
     DEMO_PANEL,
     LIVE,
@@ -47,7 +47,6 @@ from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.maintenance_menu import find_menu_maintenance, find_menu_silences
 from zkdash.web.core.permissions import current_person, get_policy, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
-from zkdash.web.core.server_names import map_to_brief_names
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
 from zkdash.web.core.urls import url_for

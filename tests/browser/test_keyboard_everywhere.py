@@ -59,7 +59,7 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
 def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/"))
     switcher = same_page.get_by_role("navigation", name="Clusters").get_by_role("link")
-    wanted = {"gone unavailable", "Production healthy", "Add a cluster"}
+    wanted = {"gone never connected", "Production healthy", "Add a cluster"}
     site.wait_for(lambda: {" ".join(each.split()) for each in switcher.all_inner_texts()} == wanted, 0, f"{wanted}")
     step_to(same_page, "#cluster-prod .fleet__name a")
     same_page.keyboard.press("Enter")

@@ -239,7 +239,7 @@ def test_data_is_only_replaced_after_it_was_set_aside(target, backup, capsys):
     add_run(backup, 2)
 
     assert target.restore(backup) == 1
-    assert 'already has data: run "zkdash restore --set-aside"' in capsys.readouterr().err
+    assert "already has data: run this command with --set-aside" in capsys.readouterr().err
     assert target.sql("SELECT count(*) FROM runs") == "1"
 
     assert target.restore("--set-aside") == target.restore(backup) == 0
@@ -250,7 +250,7 @@ def test_data_is_only_replaced_after_it_was_set_aside(target, backup, capsys):
 async def test_database_of_a_running_replica_is_refused(target, backup, tmp_path, capsys):
     async with running_site(tmp_path, features=(), store_url=target.url):
         assert await asyncio.to_thread(target.restore, backup) == 1
-    assert 'stop all replicas, wait 10 s, and run "zkdash restore --set-aside"' in capsys.readouterr().err
+    assert "stop all replicas, wait 10 s, and run this command with --set-aside" in capsys.readouterr().err
 
 
 def test_table_of_another_program_is_kept(target, backup, capsys):

@@ -87,9 +87,7 @@ def _report_access(restored_access: RestoredAccess) -> None:
     if not restored_access.unverified:
         return
 
-    say(
-        "These work again, even if they were revoked after the backup, because there was no previous database to check:"
-    )
+    say("These work again. zkdash couldn't check whether you revoked any of them after the backup:")
     for credential in restored_access.unverified:
         name = f' "{escape_invisible(credential.name)}"' if credential.name else ""
         owner = f" of {escape_invisible(credential.owner)}" if credential.owner else ""

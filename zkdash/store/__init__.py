@@ -34,7 +34,7 @@ from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
 
 from zkdash.common import StartError
-from zkdash.common.log import get_logger
+from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import give_way
 from zkdash.common.tasks import pause_after_work, timeout_while_running
 from zkdash.store import errors, postgresql_restore
@@ -378,6 +378,7 @@ class Store:
             else:
                 if not self.is_sqlite:
                     await postgresql_restore.check_nothing_is_set_aside(connection, self.where)
+                    L.log(NOTICE, "The database is empty. To bring data from SQLite, see docs/guides/scaling.md.")
                 await create_tables(connection)
 
     async def _has_compatible_tables(self, engine: AsyncEngine) -> bool:

@@ -84,8 +84,8 @@ async def make_room_for_backup(connection: Connection, where: str) -> None:
     for name in sorted(tables - _TABLES_WITH_INITIAL_ROW):
         if await connection.scalar(select(literal(1)).select_from(schema.metadata.tables[name]).limit(1)):
             raise StartError(
-                f'{where} already has data: run "zkdash restore --set-aside", which keeps that in another schema, '
-                "and then restore the backup again"
+                f"{where} already has data: run this command with --set-aside instead of the file, "
+                "which keeps that data in another schema, and then as before"
             )
     await connection.exec_driver_sql(f"DROP TABLE {names}")
 
@@ -114,7 +114,8 @@ async def _check_replaceable(connection: Connection, tables: set[str], where: st
         raise StartError(f"{where} was written by a newer zkdash: run this command with that version")
     if schema.replicas.name in tables and await _is_any_replica_running(connection):
         raise StartError(
-            f'{where} is in use: stop all replicas, wait {LEASE_MS // 1000} s, and run "zkdash restore --set-aside"'
+            f"{where} is in use: stop all replicas, wait {LEASE_MS // 1000} s, "
+            "and run this command with --set-aside instead of a file"
         )
 
 

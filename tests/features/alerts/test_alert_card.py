@@ -16,6 +16,10 @@ from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.spans import HOUR_MS
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.features.alerts.alert_card import find_path_to_open
+from zkdash.store import server_history
+from zkdash.store.rows import to_row
 
 pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 AT_RISK, SERVER_DOWN = 1, 2
@@ -138,3 +142,27 @@ async def test_only_new_links_show_the_other_servers(site, edition, shows_server
     assert ("zk1 leader" in text) is shows_servers
     for hidden in ("pager", "Next step", "systemctl", "Acknowledge", "Silence"):
         assert hidden not in text
+
+
+async def test_resolved_alert_does_not_list_what_its_server_did_next(site):
+    await recover(site)
+    next_failure = ServerStateChange("a", "zk3:2181", now_ms(), ServerState.FOLLOWER, ServerState.DOWN)
+    await site.platform.store.write(server_history.add_state_changes, [to_row(next_failure)])
+
+    assert "zk3 is down" not in await read(site, SERVER_DOWN, 'id="course-title".*?</section>')
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+    assert "zk3 is down" in await read(site, 3, 'id="course-title".*?</section>')
+
+
+@pytest.mark.parametrize(
+    ("subject", "path"),
+    [
+        ("workers /app/workers/*", "/app/workers"),
+        ("workers /app/*/lease (other znodes)", "/app"),
+        ("lease /app/a b", "/app/a b"),
+        ("all /*", "/"),
+        ("hidden", ""),
+    ],
+)
+def test_alert_of_a_znode_rule_leads_to_its_znodes(subject, path):
+    assert find_path_to_open(subject) == path

@@ -272,9 +272,22 @@ async def test_alert_that_outlasts_its_outage_can_be_acknowledged(site: Site) ->
     down = await fire(site, "server-down", "zk2:2181")
     await lose(site)
     site["a"].connect(2)
-    page = await wait_for_text(site, f"/alerts/incidents/{down.id}", "Still firing")
-    assert f'action="/alerts/incidents/{down.id}/acknowledge"' in page
-    assert f"about={down.id}" in page
+    report = await wait_for_text(site, OUTAGE, "Still firing")
+    own_page = await site.text(f"/alerts/incidents/{down.id}")
+    for page in (report, own_page):
+        assert f'action="/alerts/incidents/{down.id}/acknowledge"' in page
+        assert f"about={down.id}" in page
+    assert "Server down" in own_page.partition('id="incident-title"')[2].partition("</h2>")[0]
+
+
+async def test_outage_is_not_acknowledged_by_the_dead_server_before_it(site: Site) -> None:
+    down = await fire(site, "server-down", "zk2:2181")
+    await site.platform.alerts.actions.acknowledge(down.id, "ada", "")
+    loss = await lose(site)
+    assert re.search(r'id="acknowledged">\s*No<', await site.text(OUTAGE))
+
+    await site.platform.alerts.actions.acknowledge(loss.id, "bob", "")
+    assert re.search(r'id="acknowledged">\s*by bob', await site.text(OUTAGE))
 
 
 @pytest.mark.parametrize(("rule", "title"), [("data-lost", "Data loss"), ("app-unavailable", "Application problem")])

@@ -152,7 +152,7 @@ async def test_first_connection_is_a_loss_only_if_it_took_too_long(shared_site: 
     assert re.search(r"<dt>Previous state</dt><dd>connecting for ", page)
     assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0]).lower()
     assert re.search(
-        rf'id="event-{connected.id}".*?without a connection</span>', await shared_site.text(EVENTS), re.DOTALL
+        rf'id="event-{connected.id}".*?without a session</span>', await shared_site.text(EVENTS), re.DOTALL
     )
 
     never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import glob
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
-from zkdash.alerts.incidents import LOST, NO_LEADER, Incident
+from zkdash.alerts.incidents import LOST, NO_LEADER, ClusterLookup, Incident
 from zkdash.alerts.silences import find_silences_of_incident
-from zkdash.alerts.wording import build_wording_from_rule, describe_observation, find_advice
+from zkdash.alerts.wording import describe_known_impact, describe_observation, find_advice
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity, explain
+from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.failures import FirstStep
 from zkdash.ensemble.names import add_server_ids
@@ -49,6 +52,7 @@ class AlertCard:
     condition: ClusterCondition | None = None
     marks: Sequence[ServerMark] = ()
     application: ApplicationStatus | None = None
+    znode_path: str = ""
 
 
 def build_alert_card(
@@ -61,6 +65,11 @@ def build_alert_card(
         return card
 
     dashboard = visible.unfiltered
+    if alert.rule == ZNODE_RULE:
+        if not visible.policy.advice:
+            return card
+        step = FirstStep("Check these znodes, and the application that writes them.")
+        return replace(card, step=step, znode_path=find_path_to_open(alert.subject))
     if is_about_data(alert.rule):
         application = find_application(dashboard.apps.latest(cluster.name), cluster, alert.subject)
         impact = summarize_problems(application) if application and application.problems else card.impact
@@ -70,8 +79,8 @@ def build_alert_card(
     if not visible.policy.server_context or not _is_named_after(condition, alert):
         return card
 
-    step = find_connection_step(cluster, condition.ensemble)
-    step = step or find_step_for_servers(dashboard, cluster, condition, AlertSummary((problem,)))
+    server_step = find_connection_step(cluster, condition.ensemble)
+    server_step = server_step or find_step_for_servers(dashboard, cluster, condition, AlertSummary((problem,)))
     description = describe_zookeeper(condition)
     return replace(
         card,
@@ -80,7 +89,7 @@ def build_alert_card(
         since=condition.since,
         sentence=description.sentence,
         impact=description.effect_on_clients,
-        step=(step or card.step) if visible.policy.advice else None,
+        step=(server_step or card.step) if visible.policy.advice else None,
         to_acknowledge=list_alerts_to_acknowledge(problem, dashboard) or card.to_acknowledge,
         condition=condition,
         marks=list_server_marks(condition.ensemble),
@@ -93,6 +102,14 @@ def describe_what_was_seen(alert: Incident, name_by_address: Mapping[str, str]) 
     if alert.is_from_rule and is_current and not is_momentary(alert.rule):
         return add_server_ids(explain(alert.cause, describe_observation(alert)), name_by_address)
     return add_server_ids(explain_incident(alert), name_by_address)
+
+
+def find_path_to_open(subject: str) -> str:
+    """Return the znode in a znode rule's subject, or the parent of its first wildcard; "" if it's hidden."""
+    _rule_name, _, path = subject.removesuffix(OTHER_ZNODES).partition(" ")
+    if not path.startswith("/"):
+        return ""
+    return "/".join(takewhile(lambda name: not glob.has_magic(name), path.split("/"))) or "/"
 
 
 def _is_named_after(condition: ClusterCondition, alert: Incident) -> bool:
@@ -113,7 +130,7 @@ def _describe_alert(
         word=name_incident(alert, lookup),
         since=alert.began_at,
         sentence=describe_what_was_seen(alert, name_by_address),
-        impact=add_server_ids(build_wording_from_rule(alert).affected, name_by_address),
+        impact=add_server_ids(describe_known_impact(alert, ClusterLookup()), name_by_address),
         step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],
         silencing=silencing,

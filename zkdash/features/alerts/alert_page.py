@@ -156,8 +156,7 @@ async def _read_server_entries(visible: Visible, incident: Incident, problem: In
         return []
 
     since = min(alert.began_at for alert in problem.incidents) - SAME_FACT_MS
-    ended_at = incident.began_at if is_momentary(incident.rule) else incident.resolved_at
-    until = now_ms() if ended_at is None else ended_at + SAME_FACT_MS
+    until = incident.began_at + SAME_FACT_MS if is_momentary(incident.rule) else incident.resolved_at or now_ms()
     newest = await visible.unfiltered.server_states.newest_between(incident.cluster, since, until)
     return list_entries((), newest.changes, since)
 

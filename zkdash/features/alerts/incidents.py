@@ -14,6 +14,7 @@ from zkdash.features.notes.audiences import find_status_pages, list_choices
 from zkdash.features.notes.model import Destination
 from zkdash.features.notes.writing import add_public_note, read_note_form
 from zkdash.features.timeline.outage_page.pages import render_outage_page
+from zkdash.status.outages import Outage
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -54,6 +55,8 @@ async def _render_page(
     visible = visible_to(request)
     if get_policy(request).details and not visible.events.lacks_recent:
         outage = await read_or_none(request.app[ZKDASH], visible.outages.find_of_incident(incident))
+        if outage is not None and _has_outlasted(incident, outage):
+            outage = None
         if outage is not None and is_for_share_link(request):  # the incident may be about other clusters, too
             return await render_outage_page(request, outage, event_id=incident.opened_event_id)
         if outage is not None:
@@ -61,6 +64,11 @@ async def _render_page(
                 request, outage, alert=incident, errors=errors, public_draft=public_draft, status=status
             )
     return await render_alert_page(request, incident, errors=errors or {}, public_draft=public_draft, status=status)
+
+
+def _has_outlasted(incident: Incident, outage: Outage) -> bool:
+    """Return whether the outage's page would say "Resolved" about a problem that goes on, such as a dead server."""
+    return incident.is_open and incident.is_from_rule and not incident.has_impact and not outage.is_ongoing
 
 
 # Actions

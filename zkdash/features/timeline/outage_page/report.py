@@ -106,7 +106,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         figure=build_figure(window, recordings, charts),
         entries=sort_by_time([*entries, *notifications.entries]),
         has_gap=len(recordings) > 1,
-        acknowledged=None if is_story else next((alert for alert in alerts if alert.is_acknowledged), None),
+        acknowledged=None if is_story else _find_acknowledged(alerts),
         clients=await _read_clients(visible, outage, now),
         losses=await read_losses_in_outage(request, cluster, Period(outage.started_at, outage.end_as_of(now))),
         applications=_list_applications(visible, outage, alerts, related),
@@ -126,6 +126,12 @@ def _list_recorded_entries(recordings: Sequence[Recording], alerts: Sequence[Inc
         changes += [change for change in recording.changes if change.at > recording.period.start]
     events = [event for each in recordings for event in each.events if event.kind is not EventKind.APPLICATION]
     return list_entries(events, changes, first.period.start, alerts)
+
+
+def _find_acknowledged(alerts: Sequence[Incident]) -> Incident | None:
+    """Whoever has acknowledged a dead server knows nothing of the outage that followed."""
+    about_outage = [alert for alert in alerts if alert.has_impact] or alerts
+    return next((alert for alert in about_outage if alert.is_acknowledged), None)
 
 
 async def _read_alerts(visible: Visible, outage: Outage) -> list[Incident]:

@@ -166,3 +166,11 @@ async def test_resolved_alert_does_not_list_what_its_server_did_next(site):
 )
 def test_alert_of_a_znode_rule_leads_to_its_znodes(subject, path):
     assert find_path_to_open(subject) == path
+
+
+async def test_restart_has_a_time_and_no_duration(site):
+    await report_server(site, "a", "restarted", "zk1:2181", Severity.INFO)
+    assert (await read_card(site, 3)).startswith("Server restarted at")
+
+    await report_server(site, "a", "restarted", "zk1:2181", None)
+    assert "zk1 restarted. That was at" in await read_card(site, 3)

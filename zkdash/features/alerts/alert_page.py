@@ -75,6 +75,7 @@ async def render_alert_page(
         # The card
         card=build_alert_card(visible, incident, problem, name_by_address) if incident.is_open else None,
         observation=describe_what_was_seen(incident, name_by_address),
+        is_momentary=is_momentary(incident.rule),
         others=[other for other in problem.incidents if other.id != incident.id],
         known_at=alerts.find_time_of_last_data(incident),
         application_url=build_application_url,

@@ -52,7 +52,7 @@ def test_typing_filters_immediately_and_updates_the_url(many: ZkDashProcess, pag
     expect(page.locator(".fleet__row:visible")).to_have_count(1)
     page.get_by_role("searchbox").fill("")
     expect(page.locator(".fleet__row:visible")).to_have_count(16)
-    page.get_by_text("Unavailable 1").click()
+    page.get_by_text("Never connected 1").click()
     expect(page.locator(".fleet__row:visible")).to_have_count(1)
     expect(page.locator("#failure-ads-prod")).to_be_visible()
     expect(page).to_have_url(re.compile(r"&state=lost$"))

@@ -195,7 +195,7 @@ def assert_sample_history_is_explained(port: int) -> None:
     assert {outage["kind"] for outage in outages} == {"downtime", "planned"}
     lost_quorum = next(outage for outage in outages if outage["title"] == "No quorum")
     report = page(port, f"/timeline/outages/{lost_quorum['id']}")
-    assert re.search(r"server\.\d \(\S+\) stopped, then the leader server\.\d", report)
+    assert re.search(r"server\.\d stopped, then the leader server\.\d", report)
     assert "Sample history: the demo made this up" in report
     assert "is sample history" in report
     assert_forecast_has_a_date(port)

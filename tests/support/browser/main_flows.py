@@ -92,7 +92,7 @@ async def walk_main_flows(browser, site, link, tree):
     await tab.evaluate(WITHOUT_HTTPS)
     await tab.click("[data-opens-share]")
     await tab.click("#share .button--main")
-    await tab.click("#share .copy")
+    await tab.click("#share [data-copy]")
     await tab.wait_until_copied(await tab.evaluate("document.getElementById('link').value"))
 
     tab = await visit("/")

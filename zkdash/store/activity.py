@@ -74,8 +74,8 @@ async def find_start_of_newest(
         at = query.selected_columns.at
         return query.where(at >= since, at < until).order_by(at.desc()).offset(count - 1).limit(1)
 
-    results = await execute_batch(connection, *map(select_oldest_time, queries))
-    return max((int(row["at"]) for rows in results for row in rows), default=since)
+    result = await connection.execute(select(*(select_oldest_time(query).scalar_subquery() for query in queries)))
+    return max((int(at) for at in result.one() if at is not None), default=since)
 
 
 async def find_clusters(connection: Connection, filters: ActivityFilter, window: Window) -> tuple[set[str], list[Row]]:
@@ -102,21 +102,21 @@ async def find_records(connection: Connection, filters: ActivityFilter, window: 
     """Return the events and the changes that decide what a window lists, each in order."""
     queries: dict[str, Select[Any]] = {}
     if filters.has_events:
-        is_within = and_(_event.at >= window.start, _event.at < window.end)
-        queries["events"] = select(events).where(*_match_events(filters), is_within)
-    if filters.has_rules:
-        queries["rules"] = _select_rule_events_around(filters, window)
+        within = select(events).where(*_match_events(filters), _event.at >= window.start, _event.at < window.end)
+        queries["events"] = _unite(within, _select_rule_events_around(filters, window)) if filters.has_rules else within
     if filters.has_changes:
-        queries["changes"] = _select_changes_around(filters, window)
-        queries["leaders"] = _select_earlier_leaders(filters, window)
+        queries["changes"] = _unite(_select_changes_around(filters, window), _select_earlier_leaders(filters, window))
 
     rows_by_name = dict(zip(queries, await execute_batch(connection, *queries.values()), strict=True))
-    event_rows = [*rows_by_name.get("events", ()), *rows_by_name.get("rules", ())]
-    change_rows = [*rows_by_name.get("changes", ()), *rows_by_name.get("leaders", ())]
     return (
-        sorted(event_rows, key=lambda row: int(row["id"])),
-        sorted(change_rows, key=lambda row: (int(row["at"]), int(row["id"]))),
+        sorted(rows_by_name.get("events", ()), key=lambda row: int(row["id"])),
+        sorted(rows_by_name.get("changes", ()), key=lambda row: (int(row["at"]), int(row["id"]))),
     )
+
+
+def _unite(first: Select[Any], second: Select[Any]) -> Select[Any]:
+    """Select the rows of both in one query, because an open page repeats it every few seconds."""
+    return select(first.union_all(second).subquery())
 
 
 def _match_events(filters: ActivityFilter) -> list[ColumnElement[bool]]:

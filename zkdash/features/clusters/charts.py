@@ -11,7 +11,7 @@ from aiohttp import web
 
 from zkdash.common.clock import format_duration, now_ms
 from zkdash.common.priority import give_way
-from zkdash.ensemble.names import name_servers_briefly
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
@@ -106,7 +106,7 @@ async def show_charts(request: web.Request) -> web.Response:
         cluster_menu=keep_range_in_tabs(chart_query.time),
         forms={"" if name == "charts" else name: title for name, title in DISPLAY_TITLES.items()},
         servers=all_servers,
-        name_by_address=name_servers_briefly(ensemble) if ensemble is not None else {},
+        name_by_address=map_to_brief_names(ensemble),
         selected_servers=servers,
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_error=redact_store_error(request, dashboard.history.trouble),

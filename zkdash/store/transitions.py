@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
 
 from sqlalchemy import ColumnElement, Select, func, select, union_all
 
@@ -19,7 +18,7 @@ def _is_in_period(since: int, until: int) -> ColumnElement[bool]:
     return IS_TRANSITION & (events.c.at >= since) & (events.c.at < until)
 
 
-def select_counts(clusters: Collection[str], since: int, until: int) -> Select[Any]:
+def select_counts(clusters: Collection[str], since: int, until: int) -> Select[str, int]:
     """Select `cluster` and `count` for each cluster that has transitions."""
     query = select(events.c.cluster, func.count().label("count")).group_by(events.c.cluster)
     return query.where(events.c.cluster.in_(clusters), _is_in_period(since, until))
@@ -45,7 +44,8 @@ async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]
 async def find_start_of_newest(connection: Connection, cluster: str, count: int, until: int) -> int | None:
     """Return the time of the oldest of a cluster's newest transitions; None if it doesn't have so many."""
     query = select(events.c.at).where(events.c.cluster == cluster, _is_in_period(0, until)).order_by(events.c.at.desc())
-    return await connection.scalar(query.offset(count - 1).limit(1))
+    start: int | None = await connection.scalar(query.offset(count - 1).limit(1))
+    return start
 
 
 async def sum_up_slots(connection: Connection, cluster: str, since: int, until: int, slot_ms: int) -> list[Row]:

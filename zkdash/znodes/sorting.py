@@ -59,7 +59,7 @@ def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> 
 
     boundaries_of_parts = []
     for part in parts:
-        pivot_positions = [bisect_left(part, pivot, key=key) for pivot in pivots]
+        pivot_positions = [bisect_left(part, pivot, key=sort_key) for pivot in pivots]
         boundaries_of_parts.append([0, *pivot_positions, len(part)])
 
     sorted_items: list[T] = []

@@ -173,7 +173,7 @@ class Frames(asyncio.Protocol):
         if available_bytes < self._needed_bytes:
             return None
 
-        end = offset + self._needed_bytes
+        end: int = offset + self._needed_bytes
         frame = data[offset + LENGTH_BYTES : end]
         if frame.startswith(EVENT_AND_PING_XIDS):
             self.reply_bytes -= self._needed_bytes

@@ -24,6 +24,17 @@ async def test_alert_has_the_details_of_the_url(services: Services, scheme: str)
     assert alert["responders"] == [{"type": "team", "name": "data"}]
 
 
+@pytest.mark.parametrize(
+    ("written", "sent"),
+    [("emergency", "P1"), ("High", "P2"), ("moderate", "P4"), ("l", "P5"), ("P1", "P1"), ("5", "P5"), ("soon", "P3")],
+)
+async def test_priority_is_a_word_or_a_number(services: Services, written: str, sent: str) -> None:
+    settings = JiraSettings(f"jira://key-of-ops/?priority={written}&verify=no")
+    delivery = told(DeliveryKind.FIRING, outage("orders"))
+    await settings.send(delivery, json.loads(delivery.payload), LOST_AT)
+    assert [alert["priority"] for alert in services["jira"].incidents] == [sent]
+
+
 async def test_alert_of_an_older_message_is_closed_by_its_cause(services: Services) -> None:
     """Messages from before an upgrade name no thread. Their group may contain signs that end a URL's path."""
     settings = JiraSettings("jira://key-of-ops/?verify=no")

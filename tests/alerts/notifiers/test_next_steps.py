@@ -110,7 +110,7 @@ async def test_webhook_that_is_rejected_like_by_alertmanager_names_the_type(tmp_
 
 
 def test_command_prints_the_warnings_of_the_configuration(tmp_path, capsys):
-    url = f"{MAIL.format(port=free_port())},dev@example"
+    url = f"{MAIL.format(port=free_port())},dev@example..com"
     file = Configured(tmp_path).file(f"[alert:a]\nurl = {url}")
     program.main(["alerts", "test", "a", "-c", str(file)])
     (warning,) = capsys.readouterr().err.splitlines()

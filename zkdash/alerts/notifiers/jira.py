@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar
@@ -17,7 +16,9 @@ from zkdash.config import values
 
 _ACTION_BY_KIND = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "close"}
 _PRIORITY_BY_SEVERITY = {"critical": 1, "warning": 3, "info": 5}
-_LOWEST_PRIORITY = 5
+_PRIORITY_WORDS = ("emergency", "high", "normal", "moderate", "low")
+"""For P1 to P5. zkdash reads them itself, because Apprise's numbers for them differ between its versions."""
+_NORMAL_PRIORITY = 3
 _MAX_MESSAGE_LENGTH = 130
 _MAX_TEXT_LENGTH = 15_000
 _MAX_TAGS = 20
@@ -70,9 +71,7 @@ class JiraSettings(AppriseSettings):
         url_options = dict(parse_qsl(urlsplit(self.url).query))
         priority = _PRIORITY_BY_SEVERITY[incident.severity]
         if "priority" in url_options:
-            is_numeric = re.match("p?[1-5]", url_options["priority"], re.I)
-            # Apprise counts words such as "high" the other way round: its 5 is P1.
-            priority = service.priority if is_numeric else _LOWEST_PRIORITY + 1 - service.priority
+            priority = _parse_priority(url_options["priority"])
         tags = _add_cluster_tags(values.words(url_options.get("tags", "")), incident)
         optional_fields = {"tags": tags, "entity": service.entity or incident.cluster, "responders": service.targets}
         return {
@@ -84,6 +83,14 @@ class JiraSettings(AppriseSettings):
             "details": {**incident.tag_details, **service.details, "severity": incident.severity, "url": incident.url},
             **{name: value for name, value in optional_fields.items() if value},
         }
+
+
+def _parse_priority(text: str) -> int:
+    """Return 2 for "p2", "2" or "high". As in Apprise, a word's first letter is enough, and unknown ones are normal."""
+    for priority, word in enumerate(_PRIORITY_WORDS, start=1):
+        if text.lower().startswith((f"p{priority}", f"{priority}", word[0])):
+            return priority
+    return _NORMAL_PRIORITY
 
 
 def _add_cluster_tags(route_tags: Sequence[str], incident: PagerIncident) -> list[str]:

@@ -90,7 +90,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
 
 def _build_url_without_action(request: web.Request) -> str:
     """Return the URL that can be reloaded and passed on. Unlike a query's own, it doesn't spell out all clusters."""
-    fields = Query(request).fields() | {"run": []}
+    fields = {**Query(request).fields(), "run": []}
     return urls.with_query(urls.url_for(urls.path_without_base(request)), fields)
 
 

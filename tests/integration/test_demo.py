@@ -48,6 +48,7 @@ def demo(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[subpr
     held = {"ZKDASH_TEST_OUTAGES": str(tmp_path / "outages")}
     java = {"JAVA_TOOL_OPTIONS": f"-XX:SharedArchiveFile={ARCHIVE}"} if ARCHIVE.exists() else {}
     environment = python_environment(PYTHONPATH=f"{SITE}:{REPO}", TMPDIR=str(temporary), **held, **java)
+    environment |= {"http_proxy": "http://127.0.0.1:1", "no_proxy": ""}  # it needs none for this machine
     with log.open("wb") as output:
         command = [sys.executable, "-m", "zkdash", "demo", "--port", "0", *getattr(request, "param", ())]
         process = spawn(command, folder=tmp_path, output=output, environment=environment)

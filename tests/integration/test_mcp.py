@@ -23,7 +23,7 @@ async def test_assistant_can_query_clusters_and_znodes(shared_dash: ZkDashProces
     program = StdioServerParameters(
         command=sys.executable,
         args=["-m", "zkdash", "mcp", shared_dash.url("/")],
-        env=python_environment(PYTHONPATH=str(REPO)),
+        env=python_environment(PYTHONPATH=str(REPO), http_proxy="http://127.0.0.1:1", no_proxy=""),
     )
     async with Client(program, read_timeout_seconds=patience_s()) as client:
         tools = {tool.name: tool for tool in (await client.list_tools()).tools}

@@ -19,9 +19,9 @@ import aiohttp
 import orjson
 
 from zkdash.access.groups import list_group_names, read_groups_claim
-from zkdash.alerts.notifiers.http import find_proxy
 from zkdash.common.bodies import read_body
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.common.proxies import find_proxy
 from zkdash.common.tasks import TimedCache
 from zkdash.common.tls import get_https_context
 from zkdash.config.access import OidcConfig

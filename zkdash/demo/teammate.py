@@ -20,6 +20,7 @@ class Teammate:
 
     def __init__(self, url: str) -> None:
         self._url = url
+        self._opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # $http_proxy is for other machines
 
     def find_connected_server(self, cluster: str) -> str | None:
         """Return the address of the server to which zkdash is connected, if that's known."""
@@ -38,7 +39,7 @@ class Teammate:
     def _request_api(self, path: str) -> dict[str, Any]:
         """Return the JSON response of zkdash's API, or {} if the request fails."""
         url = f"{self._url}api/v1/{path}"
-        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5) as answer:  # noqa: S310 - http
+        with contextlib.suppress(OSError), self._opener.open(url, timeout=5) as answer:
             return dict(json.load(answer))
         return {}
 
@@ -46,4 +47,4 @@ class Teammate:
         """Send a form. Raises OSError."""
         headers = {"Origin": self._url.rstrip("/")}
         request = urllib.request.Request(self._url + path, urlencode(fields).encode(), headers)  # noqa: S310 - http
-        urllib.request.urlopen(request, timeout=START_TIMEOUT_S).close()  # noqa: S310 - http
+        self._opener.open(request, timeout=START_TIMEOUT_S).close()

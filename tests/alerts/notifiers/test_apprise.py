@@ -20,6 +20,7 @@ from tests.support.builders.config import Configured
 from tests.support.builders.messages import NOW, URL, delivery, message
 from tests.support.deadlines import patience_s
 from tests.support.fakes.webhook import receiver, slow, status
+from tests.support.network.http_proxy import http_proxy
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings
 from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
@@ -52,6 +53,19 @@ async def send(url: str, timeout_s: float = 0.0) -> SendResult:
     patience = f"rto={patience_s():.0f}&cto={patience_s():.0f}"  # Apprise's own timeouts, which are 4 s by default
     url += f"{'&' if '?' in url else '?'}{patience}"
     return await AppriseSettings(url, timeout_s or patience_s()).send(delivery(message()), message(), NOW)
+
+
+@pytest.mark.parametrize("variable", ["http_proxy", "all_proxy"])
+async def test_only_other_machines_are_reached_through_the_proxy(monkeypatch, variable):
+    async with receiver() as there, http_proxy(there.port) as proxy:
+        for name in ("http_proxy", "HTTP_PROXY", "no_proxy"):
+            monkeypatch.delenv(name, raising=False)
+        monkeypatch.setenv(variable, proxy.url)
+
+        for host in ("localhost", "127.0.0.1", "chat.example"):
+            assert (await send(f"json://{host}:{there.port}/")).error == ""
+
+    assert proxy.asked == [f"POST http://chat.example:{there.port}/"]
 
 
 async def test_mail_names_incident_and_cluster_with_a_link(mailbox: tuple[Mailbox, int]) -> None:
@@ -92,7 +106,7 @@ def test_mail_goes_to_every_recipient_however_they_are_separated(tmp_path: Path,
 @pytest.mark.parametrize("option", ["to", "bcc"])
 def test_recipient_that_gets_no_mail_is_a_warning(tmp_path: Path, option: str) -> None:
     configured = Configured(tmp_path)
-    configured.file(f"mailto://mail.example.com?from=zk@example.com&{option}=ops@example.com,ops@example", "url")
+    configured.file(f"mailto://mail.example.com?from=zk@example.com&{option}=ops@example.com,ops@example..com", "url")
     (warning,) = configured("[alert:a]\nurl_file = url").warnings
     assert f"a recipient in {option}= is no mail address" in warning
 

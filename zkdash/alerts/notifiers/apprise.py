@@ -33,7 +33,7 @@ from zkdash.alerts.notifiers.apprise_library import (
     is_url_of_pager,
     parse_apprise_url,
 )
-from zkdash.alerts.notifiers.http import HttpOptions, find_proxy
+from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.mentions import (
     parse_mattermost_mention,
     parse_slack_mention,
@@ -43,6 +43,7 @@ from zkdash.alerts.notifiers.refusals import Destination, explain_log, extract_r
 from zkdash.alerts.notifiers.text import (
     PagerIncident,
 )
+from zkdash.common.proxies import find_proxy
 from zkdash.config import values
 from zkdash.config.alerts import DEFAULT_TYPE, NotifierType, find_notifier_type
 from zkdash.config.clusters import TlsConfig, read_ca_file

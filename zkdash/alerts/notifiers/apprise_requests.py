@@ -1,6 +1,6 @@
-"""Amend what Apprise posts, and keep the responses.
+"""Amend what Apprise posts, keep local requests from the proxy, and keep the responses.
 
-Apprise has no hook for either, so this module wraps the method of requests through which it sends. Outside of an
+Apprise has no hook for these, so this module wraps the method of requests through which it sends. Outside of an
 attempt, that behaves as before.
 """
 
@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
 from typing import Any
+
+from zkdash.common.proxies import bypasses_proxy
 
 Amendment = Callable[[str, bytes], tuple[str, bytes]]
 """Takes the URL and body of a request, and returns those to send."""
@@ -52,6 +54,8 @@ def wrap_requests() -> None:
 
         if attempt.amend and (body := options.get("data")):
             url, options["data"] = attempt.amend(url, body.encode() if isinstance(body, str) else body)
+        if bypasses_proxy(url):  # requests would send localhost to the proxy, too
+            options["proxies"] = {"http": None, "https": None, "all": None}
         response = original(session, method, url, *args, **options)
         if not options.get("stream"):  # such as a template that Apprise downloads
             attempt.responses.append(Response(response.status_code, response.reason, response.content))

@@ -138,6 +138,8 @@ async def test_rules_are_evaluated_only_after_possible_changes() -> None:
     assert [told(worse), told(worse), told(WELL)] == [1, 1, 1]
     desk.service.forget_quiet_clusters()
     assert [told(WELL), told(WELL)] == [1, 0]
+    limit = default_rule_settings()["zxid-lag"].warning
+    assert [told(replace(WELL, lag={NAMES[1]: lag})) for lag in (3, limit, limit + 1, limit + 1)] == [0, 0, 1, 1]
 
 
 async def test_a_high_value_fires_after_its_delay_and_resolves() -> None:

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -193,6 +194,8 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
         (["demo", "--port", "x"], "argument --port: use a number from 0 to 65535"),
         (["demo", "--port", "65536"], "argument --port: use a number from 0 to 65535"),
         (["demo", "prod=h"], "the demo starts its own clusters: leave out prod=h"),
+        (["mcp", "here", "there"], "too many arguments: leave out there"),
+        (["a=h", "--listen", "80", "zk1:2181"], "give the cluster zk1:2181 a name"),
     ],
 )
 def test_invalid_arguments_are_reported(arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -202,6 +205,20 @@ def test_invalid_arguments_are_reported(arguments: list[str], message: str, caps
     first, second = err.rstrip("\n").split("\n")
     assert message in first
     assert second.startswith("See ")
+
+
+@pytest.mark.parametrize(
+    ("command", "arguments", "name", "values"),
+    [
+        ("export", "prod:/a -o a.json prod=h", "clusters", ["prod=h"]),
+        ("run", "a=h --listen 80 b=h -c FILE c=h", "clusters", ["a=h", "b=h", "c=h"]),
+        ("alerts", "test team -c FILE prod=h", "clusters", ["prod=h"]),
+        ("files", "check zk1 --logs logs zk2", "folders", [Path("zk1"), Path("zk2")]),
+    ],
+)
+def test_options_may_stand_between_arguments(command, arguments, name, values):
+    options = import_module(f"zkdash.cli.{command}").parser().parse_args(arguments.split())
+    assert getattr(options, name) == values
 
 
 def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:

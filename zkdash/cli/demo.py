@@ -10,7 +10,9 @@ from zkdash.cli.program import Parser, make_number_parser
 
 
 def parser() -> Parser:
-    parser = Parser(prog="zkdash demo", description=__doc__)
+    parser = Parser(
+        prog="zkdash demo", description=__doc__, problem_with_extra_argument="the demo starts its own clusters"
+    )
     parser.add_argument(
         "--port",
         type=make_number_parser(maximum=65535),

@@ -26,7 +26,7 @@ def test_recovery_says_what_is_still_down_and_only_people_wait_for_that():
     assert chat.type == hook.type == "cluster.recovered"
     assert f"The outage of orders lasted {int(record['span'].length)} s" in chat.data["text"]
     assert "127.0.0.11:2181 is refusing connections" in chat.data["text"]
-    assert hook.data["text"].startswith("zkdash's disconnect from orders lasted")
+    assert hook.data["text"].startswith("orders was unreachable for")
     assert chat.data["lasted_ms"] == hook.data["lasted_ms"] < 1000 * (record["span"].length - 3)
     assert hook.at == pytest.approx(outcome.pages[-1].closed_at, abs=0.5)
     assert hook.at < chat.at < hook.at + 5

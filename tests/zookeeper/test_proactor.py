@@ -58,6 +58,9 @@ async def test_reads_work_on_other_threads(container: ClusterContainer, tree: Tr
         wrapper.Client.get(path)
     with pytest.raises(WrongThread):
         await execute(wrapper.Client.get_async, path)
+    for call in (wrapper.Client.command, wrapper.Client.server_version):
+        with pytest.raises(BlockingCall, match="no four-letter commands"):
+            await execute(call)
 
 
 @pytest.mark.main_way

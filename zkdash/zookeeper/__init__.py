@@ -90,10 +90,8 @@ class WriteRefused(Exception):
 class BlockingCall(RuntimeError):
     """The call would block the event loop."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "this client lives on the event loop: await the call that ends in _async, or read through ProactorService"
-        )
+    def __init__(self, advice: str = "await the call that ends in _async, or read through ProactorService") -> None:
+        super().__init__(f"this client lives on the event loop: {advice}")
 
 
 class WrongThread(RuntimeError):

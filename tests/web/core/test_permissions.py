@@ -140,7 +140,7 @@ async def test_trailing_slash_leads_to_the_page(site: Site) -> None:
         async with site.client.get(URL(path, encoded=True), allow_redirects=False) as answer:
             assert (answer.status, URL(answer.headers["Location"])) == (307, URL(location))
 
-    for path in ("/nowhere/", "//other.example/"):
+    for path in ("/nowhere/", "//other.example/", "/timelines"):
         async with site.client.session.get(f"{site.client.make_url('')}{path}", allow_redirects=False) as answer:
             assert answer.status == 404
 

@@ -1,7 +1,6 @@
 """python -m bench [NAME ...] [--runs N]: the named benchmarks. Without names, all, which updates the tables of figures.
 
-The tables are those of bench/results.md, and those of docs/how-it-works/performance.md and
-docs/guides/operations.md.
+The tables are those of bench/results.md, and those in the manual to which it links.
 """
 
 from __future__ import annotations
@@ -44,9 +43,9 @@ NAMES = (
     "lost_at_once",
     "idle",
     "footprint",
+    "memory",
+    "move",
 )
-COMPANIONS = {"aged": ("lost_at_once", "idle")}
-"""These run together, because they are about the same promise."""
 RUNS = 5
 
 
@@ -64,8 +63,7 @@ def main() -> int:
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     measured: dict[str, results.Measured] = {}
-    chosen = [each for name in options.names for each in (name, *COMPANIONS.get(name, ()))]
-    for name in dict.fromkeys(chosen or NAMES):
+    for name in options.names or NAMES:
         began = time.monotonic()
         benchmark = load(name)
         try:
@@ -76,7 +74,7 @@ def main() -> int:
         print(results.section(benchmark, measured[name]), flush=True)
         sys.stderr.write(f"{name}: {time.monotonic() - began:.0f} s\n")
     if not options.names:
-        results.write({name: load(name) for name in NAMES}, measured, options.runs)
+        results.write({name: load(name) for name in NAMES}, measured)
     return int(not all(measured.values()))
 
 

@@ -8,7 +8,8 @@ ones are 2 s, no waiting, and `group_interval: 1s`.
 
 The leader is killed and started again five times, and then all servers are restarted one by one, the leader last.
 Clients can bear that, so each notification other than a resolution is a false page. Finally, the contenders are
-restarted, and both followers are killed at a random moment: *webhook* is the time from the kill to the request.
+restarted, and both followers are killed at a random moment: *webhook* is the time from the kill to the request. The
+goal for the tuned zkdash is 3 s.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from bench.processes import wait_for
-from bench.results import Figures, Measured
+from bench.results import Figures, Measured, format_cell, table
 from bench.watchers import TUNED, USUAL, ensemble_with_clients, watched_by_prometheus, watched_by_zkdash
 from tests.support.fakes.webhook import Hit, HookSink
 from tests.support.servers.zookeeper import Ensemble
@@ -35,7 +36,6 @@ WATCHERS = {
     "zkdash, tuned": partial(watched_by_zkdash, on="LOST, CRITICAL, RECOVERED, no-leader"),
     "Prometheus, tuned": partial(watched_by_prometheus, timing=TUNED),
 }
-UNITS = {"webhook": "s", "elections": "false pages", "rolling restart": "false pages"}
 
 
 @contextlib.contextmanager
@@ -106,7 +106,6 @@ def measure_once() -> dict[str, Figures]:
             "webhook": webhook_s[name],
             "elections": for_elections[name],
             "rolling restart": for_restart[name],
-            "elections caused": ELECTIONS,
         }
         for name in WATCHERS
     }
@@ -115,3 +114,14 @@ def measure_once() -> dict[str, Figures]:
 def measure(runs: int) -> Measured:
     figures_of_runs = [measure_once() for _ in range(runs)]
     return {name: [figures[name] for figures in figures_of_runs] for name in WATCHERS}
+
+
+def format_table(measured: Measured) -> str:
+    """The false pages of all runs are added up."""
+    rows = []
+    for contender, runs in measured.items():
+        for_elections = f"{sum(run['elections'] for run in runs):g} in {ELECTIONS * len(runs)}"
+        for_restarts = f"{sum(run['rolling restart'] for run in runs):g} in {len(runs)}"
+        rows.append([contender, format_cell([run["webhook"] for run in runs]), for_elections, for_restarts])
+    head = ["", "from a lost quorum to the webhook, s", "false pages for elections", "for rolling restarts"]
+    return table(head, rows)

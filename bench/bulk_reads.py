@@ -1,9 +1,8 @@
-"""Reading many znodes, beside version 1.6.
+"""Reading many znodes.
 
-Version 1.6 is commit c6bbb4e8, which didn't limit the size of replies. The searches read 100,000 znodes of 20 to 120
-bytes, the export and the sorting 10,000. The uneven tree has 3,000 such znodes, and then 80 of 1 MB. *30 ms* is added
-to each round trip by a proxy. Each row has a new zkdash, and *memory* is how far its peak rises during all runs. The
-server has 2 GiB of heap, so that it survives version 1.6.
+The searches read 100,000 znodes of 20 to 120 bytes, the export and the sorting 10,000. The uneven tree has 3,000 such
+znodes, and then 80 of 1 MB. *30 ms* is added to each round trip by a proxy. Each row has a new zkdash, and *memory* is
+how far its peak rises during all runs. kazoo reads the same 100,000 znodes with a request for each, 1,000 at a time.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ from pathlib import Path
 from kazoo.client import KazooClient
 
 from bench.distant import Link
-from bench.processes import ZkDash, cpu_s, source_of, timed, wait_for, zkdash
-from bench.results import ROOT, Figures, Measured, alternate
-from bench.trees import make_tree
+from bench.processes import ZkDash, cpu_s, timed, wait_for, zkdash
+from bench.results import Figures, Measured, alternate
+from bench.trees import make_tree, read_with_kazoo
 from tests.support.network.serving import serving_tcp
 from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
@@ -71,33 +70,33 @@ def use(dash: ZkDash, url: str, server: ZooKeeperServer, writer: KazooClient, st
     }
 
 
-def measure_use(
-    name: str, hosts: str, sources: dict[str, Path], server: ZooKeeperServer, writer: KazooClient, runs: int
-) -> Measured:
-    config = f"[zookeeper:c]\nservers = {hosts}\nadmin = off\napp = off\n"
-    url, _ = USES[name]
-    ways = {}
-    with contextlib.ExitStack() as stack:
-        dashes = {
-            version: stack.enter_context(zkdash(config, free_port(), source)) for version, source in sources.items()
-        }
-        for dash in dashes.values():
-            wait_for(lambda dash=dash: dash.answers() and dash.count("CONNECTED") == 1, 120, "zkdash")
-            dash.get("/api/v1/search?root=/zookeeper&data=text")  # loads what all uses need
+def measure_use(url: str, hosts: str, server: ZooKeeperServer, writer: KazooClient, runs: int) -> list[Figures]:
+    with zkdash(f"[zookeeper:c]\nservers = {hosts}\nadmin = off\napp = off\n", free_port()) as dash:
+        wait_for(lambda: dash.answers() and dash.count("CONNECTED") == 1, 120, "zkdash")
+        dash.get("/api/v1/search?root=/zookeeper&data=text")  # loads what all uses need
         time.sleep(5)  # for the first probes, and the templates
-        for version, dash in dashes.items():
-            ways[f"{version}, {name}"] = partial(use, dash, url, server, writer, read_peak_mib(dash))
-        return alternate(ways, runs)
+        return alternate({"zkdash": partial(use, dash, url, server, writer, read_peak_mib(dash))}, runs)["zkdash"]
+
+
+def measure_kazoo(server: ZooKeeperServer, client: KazooClient) -> Figures:
+    began, own_before_s, server_before_s = time.perf_counter(), time.process_time(), cpu_s(server.process)
+    read_with_kazoo(client, "/tree", with_data=True)
+    return {
+        "wall": time.perf_counter() - began,
+        "CPU": time.process_time() - own_before_s,
+        "server's CPU": cpu_s(server.process) - server_before_s,
+    }
 
 
 def measure_through(far: str, server: ZooKeeperServer, runs: int) -> Measured:
-    measured: Measured = {}
-    with contextlib.closing(KazooClient(server.address)) as writer, source_of("c6bbb4e8") as released:
+    with contextlib.closing(KazooClient(server.address)) as writer:
         writer.start()
         make_trees(writer, server.address)
-        sources = {"zkdash": ROOT, "version 1.6": released}
-        for name, (_, is_distant) in USES.items():
-            measured |= measure_use(name, far if is_distant else server.address, sources, server, writer, runs)
+        measured = {
+            f"zkdash, {name}": measure_use(url, far if is_distant else server.address, server, writer, runs)
+            for name, (url, is_distant) in USES.items()
+        }
+        measured |= alternate({"kazoo, all data": partial(measure_kazoo, server, writer)}, runs)
         writer.stop()
     return measured
 

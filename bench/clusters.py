@@ -1,9 +1,10 @@
 """Many clusters in one process.
 
-One real server has a chroot for each cluster, which zkdash probes every 2 s. With 1,000 clusters, the server is then
-killed for 15 s, and the slowest answer to a health check until all clusters are back shows how long zkdash was busy.
-100 clusters have addresses of their own in front of one or three real servers, so zkdash probes each as if it had
-these to itself. Bare asyncio connections only hold the sessions. Version 1.5 is commit 7d091f09.
+Each row is a new process with default settings, measured once, for a whole minute: zkdash looks for applications once
+a minute. Rows that name servers have addresses of their own in front of one or three real servers, so zkdash probes
+each cluster as if it had these to itself. They have 3,000 znodes, and 20 writes a second. *Half the probes* has
+`probe_every` and `probe_full_every` doubled. The other rows are chroots of one real server, with 100 znodes each.
+Bare asyncio connections only hold the sessions. The goal for 1,000 chroots is 10% of a core.
 """
 
 from __future__ import annotations
@@ -11,26 +12,30 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
+import threading
 import time
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
+from kazoo.client import KazooClient
 
-from bench.processes import Slowest, ZkDash, source_of, timed, wait_for, zkdash
-from bench.results import ROOT, Figures, Measured, alternate
-from bench.trees import clusters_on, make_roots
+from bench.processes import timed, wait_for, zkdash
+from bench.results import Figures, Measured
+from bench.trees import clusters_on, make_roots, make_tree
 from bench.watchers import DEFAULT_TICKS
 from tests.support.network.faults import Proxy
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port
 
-COUNTS, MOST, OWN = (1, 50, 300), 1000, 100
+MOST, OWN = 1000, 100
+ZNODES_IN_CHROOT, ZNODES_IN_OWN = 100, 3000
+WRITE_INTERVAL_S = 0.05
 MANY = {"maxClientCnxns": "0"}
-RUNS = 3
-SETTLE_S, IDLE_S, OUTAGE_S = 25.0, 15.0, 15.0
-"""Within SETTLE_S, all servers have got their first full probe; within IDLE_S, another one."""
-UNITS = {"memory": "MiB", "files": "open", "CPU": "% of a core, idle", "slowest answer": "ms"}
+HALF_THE_PROBES = "[zookeeper]\nprobe_every = 4s\nprobe_full_every = 30s\n"
+SETTLE_S, IDLE_S = 60.0, 60.0
+"""Within SETTLE_S, each cluster has had its first full probe and its first search for applications."""
+UNITS = {"memory": "MiB", "CPU": "% of a core", "files": "open"}
 
 
 def idle(process: psutil.Process) -> Figures:
@@ -40,11 +45,37 @@ def idle(process: psutil.Process) -> Figures:
     return {"memory": process.memory_info().rss / 2**20, "files": process.num_fds(), "CPU": share}
 
 
-def of_zkdash(server: ZooKeeperServer, count: int, source: Path = ROOT) -> Figures:
-    return of_clusters(server, count, clusters_on(server.address, count, "session_timeout = 10s\n"), source)
+def of_zkdash(count: int, config: str) -> Figures:
+    with zkdash(config, free_port()) as dash:
+        wait_for(dash.answers, 120, "the first page")
+        wait_for(lambda: dash.count("CONNECTED") == count, 120, "all connected", 0.5)
+        time.sleep(SETTLE_S)
+        figures = idle(dash.process)
+        assert dash.count("CONNECTED") == count
+        return figures
 
 
-def of_own_addresses(size: int) -> Figures:
+@contextlib.contextmanager
+def writing_to(server: ZooKeeperServer) -> Iterator[None]:
+    client = KazooClient(server.address)
+    client.start()
+    is_done = threading.Event()
+
+    def write() -> None:
+        while not is_done.wait(WRITE_INTERVAL_S):
+            client.set("/tree", b"new data")
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join()
+        client.stop()
+
+
+def of_own_addresses(size: int, config: str = "") -> Figures:
     with contextlib.ExitStack() as stack:
         # Without `cons` and `dump`, because the servers behind all addresses would list all clients for each.
         options = {"config": MANY | DEFAULT_TICKS, "whitelist": "srvr, mntr, conf, ruok"}
@@ -52,31 +83,14 @@ def of_own_addresses(size: int) -> Figures:
             servers = [stack.enter_context(ZooKeeperServer(**options))]
         else:
             servers = stack.enter_context(Ensemble(size, **options)).servers
+        make_tree(servers[0].address, "/tree", ZNODES_IN_OWN, fanout=99)
+        stack.enter_context(writing_to(servers[0]))
 
-        config = ""
         for number in range(OWN):
             proxies = [Proxy(server.address, host=f"127.1.{number}.{at}") for at, server in enumerate(servers, 1)]
             addresses = ", ".join(stack.enter_context(proxy).address for proxy in proxies)
             config += f"[zookeeper:c{number}]\nservers = {addresses}\n"
-        return of_clusters(servers[0], OWN, config)
-
-
-def of_clusters(server: ZooKeeperServer, count: int, config: str, source: Path = ROOT) -> Figures:
-    with zkdash(config, free_port(), source) as dash:
-        wait_for(dash.answers, 120, "the first page")
-        wait_for(lambda: dash.count("CONNECTED") == count, 120, "all connected", 0.5)
-        time.sleep(SETTLE_S)
-        figures = idle(dash.process)
-        return figures | {"slowest answer": outage(server, dash)} if count == MOST else figures
-
-
-def outage(server: ZooKeeperServer, dash: ZkDash) -> float:
-    with Slowest(dash) as slowest:
-        server.kill()
-        time.sleep(OUTAGE_S)
-        server.start()
-        wait_for(lambda: dash.count("CONNECTED") == MOST, 120, "all back", 0.5)
-    return slowest.ms
+        return of_zkdash(OWN, config)
 
 
 def of_connections(server: ZooKeeperServer) -> Figures:
@@ -88,15 +102,15 @@ def of_connections(server: ZooKeeperServer) -> Figures:
     return figures
 
 
-def measure(runs: int) -> Measured:
-    with ZooKeeperServer(config=MANY) as server, source_of("7d091f09") as released:
-        make_roots(server.address, MOST)
-        few = {f"zkdash, {count:,} cluster{'s' * (count > 1)}": partial(of_zkdash, server, count) for count in COUNTS}
-        few[f"zkdash, {OWN} clusters of one server each"] = partial(of_own_addresses, 1)
-        few[f"zkdash, {OWN} clusters of three servers each"] = partial(of_own_addresses, 3)
-        many = {
-            f"zkdash, {MOST:,} clusters": partial(of_zkdash, server, MOST),
-            f"version 1.5, {MOST:,} clusters": partial(of_zkdash, server, MOST, released),
-            f"bare asyncio, {MOST:,} sessions": partial(of_connections, server),
+def measure(_runs: int) -> Measured:
+    with ZooKeeperServer(config=MANY) as server:
+        make_roots(server.address, MOST, ZNODES_IN_CHROOT)
+        figures = {
+            "zkdash, 1 chroot": of_zkdash(1, clusters_on(server.address, 1)),
+            f"zkdash, {MOST:,} chroots": of_zkdash(MOST, clusters_on(server.address, MOST)),
+            f"bare asyncio, {MOST:,} sessions": of_connections(server),
         }
-        return alternate(few, 1, warm_up=False) | alternate(many, min(runs, RUNS), warm_up=False)
+    figures[f"zkdash, {OWN} clusters of one server"] = of_own_addresses(1)
+    figures[f"zkdash, {OWN} clusters of three servers"] = of_own_addresses(3)
+    figures["the same with half the probes"] = of_own_addresses(3, HALF_THE_PROBES)
+    return {contender: [values] for contender, values in figures.items()}

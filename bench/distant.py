@@ -3,7 +3,7 @@
 A proxy adds 150 ms to each round trip. Figures in round trips are a request's whole time divided by that, so they
 include CPU time. 2,000 znodes in one folder are compared with a nearby cluster, and 5,300 in 100 folders are exported,
 both with ACLs. The *Applications* page has a Kafka whose last reading is several seconds old. The large znode has
-900 KB, and is read at 2 Mbit/s. The baseline is commit 3c318af9, which times out on that znode.
+900 KB, and is read at 2 Mbit/s.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from functools import partial
 
 from kazoo.client import KazooClient
 
-from bench.processes import ZkDash, source_of, wait_for, zkdash
-from bench.results import ROOT, Figures, Measured, alternate
+from bench.processes import ZkDash, wait_for, zkdash
+from bench.results import Figures, Measured, alternate
 from bench.trees import make_tree
 from tests.support.network.serving import connected_to, serving_tcp
 from tests.support.servers.zookeeper import ZooKeeperServer
@@ -116,17 +116,14 @@ def measure_through(link: Link, far: str, near: str, runs: int) -> Measured:
         for path, value in KAFKA.items():
             client.create(f"/apps/kafka/{path}", json.dumps(value).encode(), makepath=True)
 
-        sources = ROOT, stack.enter_context(source_of("3c318af9"))
-        current, baseline = (stack.enter_context(zkdash(config, free_port(), source)) for source in sources)
-        for dash in (current, baseline):
-            wait_for(lambda dash=dash: dash.answers() and dash.count("CONNECTED") == 3, 120, "the connections")
-            dash.get("/clusters/kafka/apps")
-            dash.get("/api/v1/clusters/far/count?path=/flat")  # finds out what the server supports
+        dash = stack.enter_context(zkdash(config, free_port()))
+        wait_for(lambda: dash.answers() and dash.count("CONNECTED") == 3, 120, "the connections")
+        dash.get("/clusters/kafka/apps")
+        dash.get("/api/v1/clusters/far/count?path=/flat")  # finds out what the server supports
 
-        read_large = partial(current.get, "/api/v1/clusters/far/znodes?path=/large")
+        read_large = partial(dash.get, "/api/v1/clusters/far/znodes?path=/large")
         ways = {
-            "zkdash": lambda: read_trees(current) | read_slowly(link, read_large),
-            "the baseline": partial(read_trees, baseline),
+            "zkdash": lambda: read_trees(dash) | read_slowly(link, read_large),
             "kazoo": partial(read_slowly, link, partial(client.get, "/large")),
         }
         return alternate(ways, runs, warm_up=False)

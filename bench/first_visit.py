@@ -7,11 +7,10 @@ requests of which each was sent after the one before had ended: the page, its sc
 from __future__ import annotations
 
 from functools import partial
-from pathlib import Path
 
 from playwright.sync_api import Browser, sync_playwright
 
-from bench.processes import ROOT, wait_for, zkdash
+from bench.processes import wait_for, zkdash
 from bench.results import Figures, Measured, alternate
 from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.network.faults import Proxy
@@ -49,11 +48,11 @@ def visit(browser: Browser, url: str) -> Figures:
     return {"scripts": len(sizes), "size": sum(sizes) / 1000, "waves": waves, "scripts have run": ready_ms}
 
 
-def measure(runs: int, source: Path = ROOT) -> Measured:
+def measure(runs: int) -> Measured:
     port = free_port()
     with (
         ZooKeeperServer() as server,
-        zkdash(f"[zookeeper:bench]\nservers = {server.address}\n", port, source) as dash,
+        zkdash(f"[zookeeper:bench]\nservers = {server.address}\n", port) as dash,
         Proxy(f"127.0.0.1:{port}") as proxy,
         sync_playwright() as playwright,
         playwright.chromium.launch(executable_path=HEADLESS_CHROMIUM, args=["--no-sandbox"]) as browser,

@@ -1,7 +1,6 @@
-"""What an open page, *Go to* and large znodes cost, beside version 1.5.
+"""What an open page, *Go to* and large znodes cost.
 
-Each figure compares two measurements of one process, which watches a cluster of three real servers. Version 1.5 is
-commit 7d091f09.
+Each figure compares two measurements of one process, which watches a cluster of three real servers.
 
 | figure | what it is | goal |
 | --- | --- | --- |
@@ -15,20 +14,16 @@ commit 7d091f09.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
-import sys
 import time
-import urllib.error
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 
 import aiohttp
 from kazoo.client import KazooClient
 
-from bench.processes import ZkDash, cpu_s, instrumented_zkdash, last_release_beside_this_code, wait_for
+from bench.processes import ZkDash, cpu_s, instrumented_zkdash, wait_for
 from bench.results import Figures, Measured
 from bench.trees import clusters_on, make_roots, make_tree
 from bench.watchers import DEFAULT_TICKS
@@ -59,10 +54,7 @@ def make_large_znodes(hosts: str) -> None:
 
 
 def request(dash: ZkDash, path: str) -> None:
-    try:
-        dash.get(path, headers=OF_THE_BOX if path.startswith("/go") else None)
-    except urllib.error.HTTPError as error:  # the first keys sometimes fail in version 1.5
-        sys.stderr.write(f"{dash.process.cwd()}: {path}: {error}\n")
+    dash.get(path, headers=OF_THE_BOX if path.startswith("/go") else None)
 
 
 def measure_cpu_s(dash: ZkDash, paths: Sequence[str]) -> float:
@@ -108,34 +100,23 @@ def browse(dash: ZkDash, start_mib: float) -> Figures:
     return {"first keys": first_keys, "large znodes": dash.memory_mib() / start_mib, "decoders": decoders_mib}
 
 
-def measure_go_to(ensemble: Ensemble, source: Path) -> float:
-    with instrumented_zkdash(clusters_on(ensemble.hosts, MANY_CLUSTERS, "admin = off\n"), source) as dash:
+def measure_go_to(ensemble: Ensemble) -> float:
+    with instrumented_zkdash(clusters_on(ensemble.hosts, MANY_CLUSTERS, "admin = off\n")) as dash:
         wait_for(lambda: dash.count("CONNECTED") == MANY_CLUSTERS, 120, "all connected", 0.5)
         time.sleep(10)  # for the first probes
         return max(measure_least_cpu_s(dash, path) for path in QUERIES) / measure_least_cpu_s(dash, "/clusters/c0")
 
 
-def measure_once(ensemble: Ensemble, sources: dict[str, Path]) -> dict[str, Figures]:
-    dashes, start_mib = {}, {}
-    with contextlib.ExitStack() as stack:
-        for name, source in sources.items():
-            config = clusters_on(ensemble.hosts, 1, "admin = off\n")
-            dashes[name] = stack.enter_context(instrumented_zkdash(config, source))
-            dashes[name].get("/")
-            start_mib[name] = dashes[name].memory_mib()
-
-        with ThreadPoolExecutor() as threads:  # counts don't disturb each other
-            open_page = dict(zip(dashes, threads.map(measure_open_page, dashes.values()), strict=True))
-        figures = {
-            name: browse(dash, start_mib[name]) | {"open page": open_page[name]} for name, dash in dashes.items()
-        }
-    return {name: figures[name] | {"Go to": measure_go_to(ensemble, source)} for name, source in sources.items()}
+def measure_once(ensemble: Ensemble) -> Figures:
+    with instrumented_zkdash(clusters_on(ensemble.hosts, 1, "admin = off\n")) as dash:
+        dash.get("/")
+        start_mib = dash.memory_mib()
+        figures = {"open page": measure_open_page(dash)} | browse(dash, start_mib)
+    return figures | {"Go to": measure_go_to(ensemble)}
 
 
 def measure(runs: int) -> Measured:
-    config = DEFAULT_TICKS | {"maxClientCnxns": "0"}
-    with Ensemble(config=config) as ensemble, last_release_beside_this_code() as sources:
+    with Ensemble(config=DEFAULT_TICKS | {"maxClientCnxns": "0"}) as ensemble:
         make_roots(ensemble.hosts, MANY_CLUSTERS)
         make_large_znodes(ensemble.hosts)
-        figures_of_runs = [measure_once(ensemble, sources) for _ in range(min(runs, MAX_RUNS))]
-        return {name: [figures[name] for figures in figures_of_runs] for name in sources}
+        return {"zkdash": [measure_once(ensemble) for _ in range(min(runs, MAX_RUNS))]}

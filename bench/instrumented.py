@@ -1,6 +1,6 @@
 """zkdash, which counts its queries and times its garbage collections. Takes zkdash's arguments.
 
-After each SIGUSR2, COUNTS_FILE beside its configuration has the figures so far. It also runs in earlier versions.
+After each SIGUSR2, COUNTS_FILE beside its configuration has the figures so far.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The pages of a znode with 1 MB of JSON.
 
-Each run has a new value, so nothing is cached. The API returns the same value unformatted. The last release is commit
-831322cf.
+Each run has a new value, so nothing is cached. The API returns the same value unformatted.
 """
 
 from __future__ import annotations
@@ -16,8 +15,8 @@ from html import unescape
 
 from kazoo.client import KazooClient
 
-from bench.processes import ZkDash, source_of, wait_for, zkdash
-from bench.results import ROOT, Figures, Measured, alternate
+from bench.processes import ZkDash, wait_for, zkdash
+from bench.results import Figures, Measured, alternate
 from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
@@ -52,10 +51,6 @@ def measure(runs: int) -> Measured:
         client.start()
         stack.callback(client.stop)
 
-        ways = {}
-        for name, source in {"zkdash": ROOT, "the last release": stack.enter_context(source_of("831322cf"))}.items():
-            config = f"[zookeeper:c]\nservers = {server.address}\nadmin = off\n"
-            dash = stack.enter_context(zkdash(config, free_port(), source))
-            wait_for(lambda dash=dash: dash.answers() and dash.count("CONNECTED") == 1, 120, "the connection")
-            ways[name] = partial(read_new_value, client, dash)
-        return alternate(ways, runs)
+        dash = stack.enter_context(zkdash(f"[zookeeper:c]\nservers = {server.address}\nadmin = off\n", free_port()))
+        wait_for(lambda: dash.answers() and dash.count("CONNECTED") == 1, 120, "the connection")
+        return alternate({"zkdash": partial(read_new_value, client, dash)}, runs)

@@ -2,7 +2,7 @@
 
 They are chroots of one real server, which is killed. The time from the first LOST until the webhook's receiver has the
 first message, and the slowest response to a health check until all clusters are back. *Longest pause* is
-that of Python's garbage collector since the start. Version 1.5 is commit 7d091f09.
+that of Python's garbage collector since the start. The goal is a first message within a second.
 """
 
 from __future__ import annotations
@@ -10,9 +10,8 @@ from __future__ import annotations
 import json
 import time
 from datetime import datetime
-from pathlib import Path
 
-from bench.processes import Slowest, ZkDash, instrumented_zkdash, last_release_beside_this_code, sampled, wait_for
+from bench.processes import Slowest, ZkDash, instrumented_zkdash, sampled, wait_for
 from bench.results import Figures, Measured
 from bench.trees import clusters_on, make_roots
 from tests.support.fakes.webhook import HookSink
@@ -25,7 +24,7 @@ SETTLE_S = 6.0
 UNITS = {"first hook": "ms", "slowest response": "ms", "longest pause": "ms"}
 
 
-def lose_all(server: ZooKeeperServer, dash: ZkDash, sink: HookSink) -> Figures:
+def lose_all(server: ZooKeeperServer, dash: ZkDash, sink: HookSink, clusters: int) -> Figures:
     time.sleep(SETTLE_S)
     sink.hits.clear()
     last_id = json.loads(dash.get("/api/v1/events?limit=1"))["events"][0]["id"]
@@ -37,7 +36,7 @@ def lose_all(server: ZooKeeperServer, dash: ZkDash, sink: HookSink) -> Figures:
         server.start()
         wait_for(lambda: len(sink.hits) > 1, 120, "the resolved notice")
         time.sleep(3)
-    wait_for(lambda: dash.count("CONNECTED") == CLUSTERS, 120, "all back", 0.5)
+    wait_for(lambda: dash.count("CONNECTED") == clusters, 120, "all back", 0.5)
 
     (loss,) = json.loads(dash.get(f"/api/v1/events?state=LOST&after={last_id}&limit=1"))["events"]
     lost_at = datetime.fromisoformat(loss["at"]).timestamp()
@@ -48,16 +47,19 @@ def lose_all(server: ZooKeeperServer, dash: ZkDash, sink: HookSink) -> Figures:
     }
 
 
-def measure_source(server: ZooKeeperServer, source: Path, runs: int) -> list[Figures]:
+def measure_clusters(server: ZooKeeperServer, clusters: int, runs: int) -> list[Figures]:
     with HookSink().serving() as sink:
-        config = clusters_on(server.address, CLUSTERS) + sink.config()
+        config = clusters_on(server.address, clusters) + sink.config()
         config += "[alerts]\nflap_changes = 100\n"
-        with instrumented_zkdash(config, source) as dash:
-            wait_for(lambda: dash.count("CONNECTED") == CLUSTERS, 120, "all connected", 0.5)
-            return [lose_all(server, dash, sink) for _ in range(runs)]
+        with instrumented_zkdash(config) as dash:
+            wait_for(lambda: dash.count("CONNECTED") == clusters, 120, "all connected", 0.5)
+            return [lose_all(server, dash, sink, clusters) for _ in range(min(runs, MAX_RUNS))]
 
 
 def measure(runs: int) -> Measured:
-    with ZooKeeperServer(config={"maxClientCnxns": "0"}) as server, last_release_beside_this_code() as sources:
+    with ZooKeeperServer(config={"maxClientCnxns": "0"}) as server:
         make_roots(server.address, CLUSTERS)
-        return {name: measure_source(server, source, min(runs, MAX_RUNS)) for name, source in sources.items()}
+        return {
+            "zkdash": measure_clusters(server, CLUSTERS, runs),
+            "with one cluster": measure_clusters(server, 1, runs),
+        }

@@ -1,15 +1,14 @@
-"""python -m bench.memory [--minutes N] [--clusters N]: the memory of a real zkdash that never gets a rest.
+"""Memory under churn.
 
-It watches ten clusters on three real servers, and one behind a proxy. In each round of 20 s, a reload replaces a
+zkdash watches ten clusters on three real servers, and one behind a proxy. In each round of 20 s, a reload replaces a
 cluster with another one, recorded znodes change, a client's session expires, and the cluster behind the proxy is
 lost and recovers, with a route and open pages. Then pages are read, and requested by visitors who leave at once. In
-every fifteenth round, the leader is killed and started again. Version 1.5, commit 7d091f09, runs at the same time and
-gets the same. `make bench` leaves this out, because it takes so long.
+every fifteenth round, the leader is killed and started again. *Longest pause* is that of Python's garbage collector
+since the start.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import contextlib
 import logging
@@ -24,7 +23,8 @@ from pathlib import Path
 import aiohttp
 from kazoo.client import KazooClient
 
-from bench.processes import ZkDash, instrumented_zkdash, last_release_beside_this_code
+from bench.processes import ZkDash, instrumented_zkdash
+from bench.results import Figures, Measured
 from bench.trees import clusters_on, make_roots, make_tree
 from bench.watchers import DEFAULT_TICKS
 from tests.support.fakes.webhook import HookSink
@@ -35,7 +35,8 @@ from zkdash.demo import LOOPBACK
 
 CLUSTERS = 11
 ROUND_S, OUTAGE_S, SESSION_TIMEOUT_S = 20.0, 7.0, 4
-ROUNDS_PER_REPORT, ROUNDS_PER_ELECTION = 3, 15
+ROUNDS, ROUNDS_PER_REPORT, ROUNDS_PER_ELECTION = 90, 15, 15
+UNITS = {"memory": "MiB", "longest pause": "ms", "threads": "running", "files": "open"}
 LIVE_PAGES = ("/", "/timeline", "/alerts", "/clusters/flaky", "/clusters/c0/znodes/tree")
 PAGES = (
     *LIVE_PAGES,
@@ -56,20 +57,19 @@ PAGES = (
 
 @dataclass(frozen=True)
 class Scene:
-    dashes: dict[str, ZkDash]
+    dash: ZkDash
     ensemble: Ensemble
     proxy: Proxy
     client: KazooClient
 
 
 @contextlib.contextmanager
-def running_scene(clusters: int) -> Iterator[Scene]:
+def running_scene() -> Iterator[Scene]:
     with contextlib.ExitStack() as stack:
-        sources = stack.enter_context(last_release_beside_this_code())
         ensemble = stack.enter_context(Ensemble(admin=True, config=DEFAULT_TICKS | {"maxClientCnxns": "0"}))
         proxy = stack.enter_context(Proxy(stack.enter_context(ZooKeeperServer()).address))
         hook = stack.enter_context(HookSink().serving())
-        make_roots(ensemble.hosts, clusters)
+        make_roots(ensemble.hosts, CLUSTERS)
         make_tree(ensemble.hosts, "/all/c0/tree", 1000, fanout=100)
 
         client = KazooClient(ensemble.hosts, timeout=30)
@@ -79,22 +79,20 @@ def running_scene(clusters: int) -> Iterator[Scene]:
         client.ensure_path("/all/temporary-0")
 
         admin = ", ".join(server.admin_url for server in ensemble.servers)
-        config = clusters_on(ensemble.hosts, clusters - 3, f"admin = {admin}\n")
+        config = clusters_on(ensemble.hosts, CLUSTERS - 3, f"admin = {admin}\n")
         config += f"[zookeeper:recorded]\nservers = {ensemble.hosts}\nadmin = {admin}\nrecord = /recorded\n"
         config += f"[zookeeper:flaky]\nservers = {proxy.address}\nadmin = off\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
         config += hook.config()
         config += f"[zookeeper:temporary-0]\npath = /all/temporary-0\nservers = {ensemble.hosts}\nadmin = {admin}\n"
-        dashes = {name: stack.enter_context(instrumented_zkdash(config, source)) for name, source in sources.items()}
-        yield Scene(dashes, ensemble, proxy, client)
+        yield Scene(stack.enter_context(instrumented_zkdash(config)), ensemble, proxy, client)
 
 
 def replace_cluster(scene: Scene, round_number: int) -> None:
     name = f"temporary-{round_number}"
     scene.client.retry(scene.client.ensure_path, f"/all/{name}")
-    for dash in scene.dashes.values():
-        file = Path(dash.config_file)
-        file.write_text(re.sub(r"temporary-\d+", name, file.read_text()))
-        dash.process.send_signal(signal.SIGHUP)
+    file = Path(scene.dash.config_file)
+    file.write_text(re.sub(r"temporary-\d+", name, file.read_text()))
+    scene.dash.process.send_signal(signal.SIGHUP)
 
 
 def change_znodes(client: KazooClient, round_number: int) -> None:
@@ -107,9 +105,8 @@ def change_znodes(client: KazooClient, round_number: int) -> None:
 
 async def lose_cluster_with_open_pages(scene: Scene) -> None:
     async with aiohttp.ClientSession() as browser, contextlib.AsyncExitStack() as pages:
-        for dash in scene.dashes.values():
-            for page in LIVE_PAGES:
-                await pages.enter_async_context(browser.ws_connect(f"{dash.url}/live", params={"page": page}))
+        for page in LIVE_PAGES:
+            await pages.enter_async_context(browser.ws_connect(f"{scene.dash.url}/live", params={"page": page}))
         scene.proxy.refuse()
         await asyncio.sleep(OUTAGE_S)
         scene.proxy.heal()
@@ -129,8 +126,7 @@ def run_round(scene: Scene, round_number: int) -> None:
     change_znodes(scene.client, round_number)
     open_session(scene.ensemble.leader(), session_timeout_ms=1000 * SESSION_TIMEOUT_S).close()
     asyncio.run(lose_cluster_with_open_pages(scene))
-    for dash in scene.dashes.values():
-        visit_pages(dash, round_number)
+    visit_pages(scene.dash, round_number)
 
     if round_number % ROUNDS_PER_ELECTION == 0:
         leader = scene.ensemble.leader()
@@ -138,34 +134,23 @@ def run_round(scene: Scene, round_number: int) -> None:
         leader.start()
 
 
-def report(scene: Scene, round_number: int, minutes: float) -> None:
-    for name, dash in scene.dashes.items():
-        stored_mib = sum(file.stat().st_size for file in Path(dash.config_file).parent.glob("zkdash.db*")) / 2**20
-        print(
-            f"round {round_number:3}, {minutes:3.0f} min, {name + ':':12} {dash.memory_mib():.1f} MiB of memory, "
-            f"longest pause {dash.read_counts()['longest pause']:.0f} ms, {dash.process.num_threads()} threads, "
-            f"{dash.process.num_fds()} open files, {stored_mib:.1f} MiB of database",
-            flush=True,
-        )
+def read_figures(dash: ZkDash) -> Figures:
+    return {
+        "memory": dash.memory_mib(),
+        "longest pause": dash.read_counts()["longest pause"],
+        "threads": dash.process.num_threads(),
+        "files": dash.process.num_fds(),
+    }
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m bench.memory", description=__doc__)
-    parser.add_argument("--minutes", type=int, default=90, help="how long it runs (%(default)s)")
-    parser.add_argument("--clusters", type=int, default=CLUSTERS, help="how many it watches (%(default)s)")
-    options = parser.parse_args()
-    rounds = round(60 * options.minutes / ROUND_S)
-    logging.disable()  # kazoo reports each lost connection
-
-    with running_scene(options.clusters) as scene:
+def measure(_runs: int) -> Measured:
+    logging.getLogger("kazoo").setLevel(logging.ERROR)  # it reports each lost connection
+    with running_scene() as scene:
         began = time.monotonic()
-        report(scene, round_number=0, minutes=0)
-        for round_number in range(1, rounds + 1):
+        measured = {"at the start": [read_figures(scene.dash)]}
+        for round_number in range(1, ROUNDS + 1):
             run_round(scene, round_number)
             time.sleep(max(0, began + round_number * ROUND_S - time.monotonic()))
             if round_number % ROUNDS_PER_REPORT == 0:
-                report(scene, round_number, (time.monotonic() - began) / 60)
-
-
-if __name__ == "__main__":
-    main()
+                measured[f"after {(time.monotonic() - began) / 60:.0f} minutes"] = [read_figures(scene.dash)]
+    return measured

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -135,17 +134,15 @@ class Slowest:
 
 
 @contextmanager
-def zkdash(
-    config: str, port: int, source: Path = ROOT, *, store_url: str = "", module: str = "zkdash"
-) -> Iterator[ZkDash]:
-    """Run the zkdash in `source` with this configuration. Its store is empty unless `store_url` names one."""
+def zkdash(config: str, port: int, *, store_url: str = "", module: str = "zkdash") -> Iterator[ZkDash]:
+    """Run zkdash with this configuration. Its store is empty unless `store_url` names one."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         file = Path(folder) / "zkdash.conf"
         store_url = store_url or f"sqlite:///{folder}/zkdash.db"
         file.write_text(f"[web]\nlisten = 127.0.0.1:{port}\n[store]\nurl = {store_url}\n{config}")
         with (Path(folder) / "log").open("wb") as log:
             command = [sys.executable, "-m", module, "-c", str(file)]
-            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=source)
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=ROOT)
         try:
             yield ZkDash(process, port)
         except OSError:  # it doesn't answer, or not in time
@@ -157,26 +154,8 @@ def zkdash(
 
 
 @contextmanager
-def instrumented_zkdash(config: str, source: Path = ROOT) -> Iterator[ZkDash]:
+def instrumented_zkdash(config: str) -> Iterator[ZkDash]:
     """Like `zkdash`, with `read_counts`. It has started."""
-    with zkdash(config, free_port(), source, module=instrumented.__name__) as dash:
+    with zkdash(config, free_port(), module=instrumented.__name__) as dash:
         wait_for(dash.answers, 120, "the first page")
         yield dash
-
-
-@contextmanager
-def last_release_beside_this_code() -> Iterator[dict[str, Path]]:
-    """Yield the sources of both by the names of their contenders."""
-    with source_of("7d091f09") as released:
-        shutil.copy(instrumented.__file__, released / "bench")
-        yield {"zkdash": ROOT, "version 1.5": released}
-
-
-@contextmanager
-def source_of(commit: str) -> Iterator[Path]:
-    """Yield a folder with the files of an earlier commit. It shares today's libraries and browser assets."""
-    with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
-        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
-        subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)
-        shutil.copytree(ROOT / "static/vendor", Path(folder, "static/vendor"))
-        yield Path(folder)

@@ -2,7 +2,8 @@
 
 Each contender watches its own ensemble of three real servers with six idle clients, all at the same time. zkdash has
 its default settings. Prometheus scrapes an exporter that sends `ruok` and `mntr`: usually every 15 s, and tuned every
-2 s. Each run is 90 calm seconds, less what an unwatched ensemble needs. *Follower* is the busier of the two.
+2 s. Each run is a calm minute, less what an unwatched ensemble needs. *Follower* is the busier of the two. The goal
+with AdminServer is 6,000 lines a day.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from tests.support.fakes.webhook import HookSink
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.spans import DAY_MS
 
-SETTLE_S, CALM_S = 90.0, 90.0
+SETTLE_S, CALM_S = 90.0, 60.0
 WATCHERS = {
     "zkdash, AdminServer": watched_by_zkdash,
     "zkdash, four-letter commands": watched_by_zkdash,

@@ -2,7 +2,8 @@
 
 Each way runs in a new process. *CPU* is that of the whole process, *reading* leaves out Python's start, and *memory* is
 the peak without mapped files. The snapshot has 170 MiB. `SnapshotRecursiveSummary` is that of ZooKeeper 3.9.5, with
-2 GiB of heap. Ten million znodes are measured once, and their times are for each million.
+2 GiB of heap. Ten million znodes are measured once, and their times are for each million. The goal for a
+million is 60 MiB.
 """
 
 from __future__ import annotations

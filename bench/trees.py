@@ -43,7 +43,15 @@ def make_tree(hosts: str, root: str, znodes: int, fanout: int = 1000, *, flat: b
     client.close()
 
 
-def make_roots(hosts: str, count: int) -> None:
+def read_with_kazoo(client: KazooClient, root: str, *, with_data: bool) -> None:
+    """Read a tree of `make_tree` as a script would: a request for each znode, and those of a folder at once."""
+    read = client.get_async if with_data else client.get_children_async
+    for folder in client.get_children(root):
+        for answer in [read(f"{root}/{folder}/{name}") for name in client.get_children(f"{root}/{folder}")]:
+            answer.get()
+
+
+def make_roots(hosts: str, count: int, znodes_in_each: int = 0) -> None:
     """Create /all/c0, /all/c1 and so on: chroots for `count` clusters on one server.
 
     They share a parent, because a server has five metrics for each child of its root.
@@ -53,12 +61,17 @@ def make_roots(hosts: str, count: int) -> None:
     client.ensure_path("/all")
     for answer in [client.create_async(f"/all/c{number}") for number in range(count)]:
         answer.get()
+    for number in range(count if znodes_in_each else 0):
+        transaction = client.transaction()
+        for item in range(znodes_in_each):
+            transaction.create(f"/all/c{number}/item-{item}", b"some data")
+        transaction.commit()
     client.stop()
     client.close()
 
 
 def clusters_on(address: str, count: int, options: str = "", *, with_tags: bool = False) -> str:
-    """Return the configuration of `count` clusters in these chroots. Earlier versions can't read it `with_tags`."""
+    """Return the configuration of `count` clusters in these chroots."""
     sections = []
     for number in range(count):
         tags = f"tags = {tags_of(number)}\n" if with_tags else ""

@@ -4,10 +4,10 @@ A cluster goes down or recovers: the time until one process with 1,000 viewers h
 overview, or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare
 aiohttp server sends as many bytes as the row's message has. The readers of a team view have its overview open.
 Assessing and rendering the change comes before the first write, so it weighs more in the median than at the end.
-Version 1.5 is commit 7d091f09, with the overview.
+The goal is 50 ms for 99% of them.
 
 With 200 different pages, 20 are overviews and the others are of all kinds, with znodes of a real server. A cluster is
-lost or recovers 0.1 s after all the others have changed: the time until each overview has its row.
+lost or recovers 0.1 s after all the others have changed: the time until each overview has its row. The goal is 250 ms.
 """
 
 from __future__ import annotations
@@ -15,11 +15,10 @@ from __future__ import annotations
 import subprocess
 import sys
 from contextlib import ExitStack
-from pathlib import Path
 from urllib.parse import urlencode
 
 from bench import different_pages
-from bench.processes import sampled, source_of
+from bench.processes import sampled
 from bench.results import ROOT, Figures, Measured, alternate
 from tests.support.processes.share_links import share
 from tests.support.website.team_views import team_form
@@ -33,9 +32,9 @@ UNITS = {"median": "ms", "p99": "ms", "last viewer": "ms", "CPU": "ms"}
 class Process:
     """A process that answers lines."""
 
-    def __init__(self, stack: ExitStack, *arguments: str, source: Path = ROOT) -> None:
+    def __init__(self, stack: ExitStack, *arguments: str) -> None:
         command = [sys.executable, "-m", *arguments]
-        self.popen = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=source)
+        self.popen = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT)
         stack.callback(self.popen.wait)
         stack.callback(self.popen.kill)
 
@@ -61,11 +60,10 @@ class Side:
         count: int = VIEWERS,
         *,
         team_view: bool = False,
-        source: Path = ROOT,
     ) -> None:
         self.size = 0
         self._stack = stack
-        self._server = Process(stack, "bench.live_server", kind, source=source)
+        self._server = Process(stack, "bench.live_server", kind)
         self._port = self._server.read()[0]
         self._link = share(int(self._port), **team_form(pattern="c*")) if team_view else ""
         self._viewers = self.open(pages, count, text)
@@ -94,14 +92,12 @@ def measure(runs: int) -> Measured:
         overview = Side(stack, "zkdash", ["/"], ROW)
         timeline = Side(stack, "zkdash", ["/timeline"], LANE)
         team_view = Side(stack, "zkdash", ["/"], ROW, team_view=True)
-        released = Side(stack, "zkdash", ["/"], ROW, source=stack.enter_context(source_of("7d091f09")))
         overview.change()
         bare = Side(stack, str(overview.size), ["/"], "x")
         ways = {
             "zkdash": overview.change,
             "zkdash, timeline": timeline.change,
             "zkdash, team view": team_view.change,
-            "version 1.5": released.change,
             "bare aiohttp": bare.change,
         }
         measured = alternate(ways, 2 * runs)

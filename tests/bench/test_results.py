@@ -9,21 +9,15 @@ import pytest
 
 from bench import profile, results
 from bench.__main__ import NAMES, load
-from bench.results import PROMISES
-
-MEASURED = {
-    name: {
-        each.contender: [{promise.figure: 4.0 for promise in PROMISES if promise.benchmark == name}]
-        for each in PROMISES
-        if each.benchmark == name
-    }
-    for name in NAMES
-}
 
 
-def test_each_promise_is_a_figure_of_its_benchmark() -> None:
-    assert [each.text for each in PROMISES if each.figure not in load(each.benchmark).UNITS] == []
-    assert {each.benchmark for each in PROMISES} == set(NAMES)
+def test_each_ratio_is_of_a_figure_of_its_benchmark() -> None:
+    assert [each for each in results.RATIOS if each.figure not in load(each.benchmark).UNITS] == []
+
+
+def test_page_has_the_method_of_each_benchmark() -> None:
+    page = results.PAGE.read_text()
+    assert [name for name in NAMES if results.section(load(name), {}) not in page] == []
 
 
 @pytest.mark.parametrize(
@@ -63,43 +57,34 @@ def test_ratio_names_its_goal() -> None:
     assert text.endswith("*zkdash*: 2 times *health check*. The goal is 3.\n")
 
 
-def test_failed_benchmark_leaves_the_other_figures() -> None:
-    table = results.promises(MEASURED | {"start": {}})
-    assert "| startup with 50 clusters, until the first page | not measured |" in table
-    assert "| a search through 111,000 znodes | 4 s |" in table
+def test_benchmark_without_figures_has_only_its_command_and_method() -> None:
+    text = results.section(load("pages"), {})
+    assert text.endswith(load("pages").__doc__.partition("\n\n")[2])
+    assert "`python -m bench pages`" in text
 
 
-def test_first_tables_of_the_documentation_are_those_of_the_benchmarks() -> None:
-    """Compares everything except the numbers."""
-    measured = MEASURED | {
-        name: {
-            contender: [dict.fromkeys([*load(name).UNITS, "elections caused"], value) for value in (3.0, 4.0)]
-            for contender in load(name).WATCHERS
-        }
-        for name in ("beside_prometheus", "server_load")
-    }
-    clusters = {"zkdash, 1 cluster": [dict.fromkeys(results.SIZES, 4.0)]}
-    for name, fills in results.DOCS.items():
-        tables = results.TABLE.findall((results.ROOT / name).read_text())
-        for found, fill in zip(tables[: len(fills)], fills, strict=True):
-            listed, expected = (
-                re.sub(r"[\d.,]+", "0", text)
-                for text in (found, fill({"clusters": clusters} if "op" in name else measured))
-            )
-            assert listed.startswith(expected), name
+def test_figures_in_the_manual_are_not_repeated(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(results, "ROOT", tmp_path)
+    monkeypatch.setattr(results, "PAGE", tmp_path / "results.md")
+    monkeypatch.setattr(results, "machine", lambda: "A machine.")
+    guide = tmp_path / "docs/guides/operations.md"
+    guide.parent.mkdir(parents=True)
+    guide.write_text("| a |\n\n## Sizing\n\n| b |\n\n| c |\n")
+
+    results.write({"clusters": load("clusters")}, {"clusters": {"many": [{"memory": 471.0}]}})
+
+    assert re.fullmatch(r"\| a \|\n\n## Sizing\n\n.*\n.*\n\| many \| 471 .*\n\n\| c \|\n", guide.read_text())
+    assert "471" not in results.PAGE.read_text()
+    assert "(../docs/guides/operations.md#sizing)" in results.PAGE.read_text()
 
 
 def test_false_pages_of_all_runs_are_added_up() -> None:
     runs = [
-        {"webhook": webhook_s, "elections": pages, "elections caused": 5, "rolling restart": 0}
+        {"webhook": webhook_s, "elections": pages, "rolling restart": 0}
         for webhook_s, pages in ((3.0, 0), (9.0, 0), (4.0, 2))
     ]
-    assert results.paging({"beside_prometheus": {"tuned": runs}}).endswith("| tuned | 4 (3–9) | 2 in 15 | 0 in 3 |\n")
-
-
-def test_table_of_a_failed_benchmark_stays() -> None:
-    page = "| a |\n\ntext\n\n| b |\n\n| c |\n"
-    assert results.replace_tables(page, ["", "| new |\n"]) == "| a |\n\ntext\n\n| new |\n\n| c |\n"
+    table = results.figures_table(load("beside_prometheus"), {"tuned": runs})
+    assert table.endswith("| tuned | 4 (3–9) | 2 in 15 | 0 in 3 |\n")
 
 
 RAW = """\

@@ -18,7 +18,12 @@ from zkdash.demo.measuring import Measurement
 from zkdash.features.help.manual import load_manual_parts
 
 ROOT = Path(__file__).parents[2]
-PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), ROOT / "tests/ensemble/decision_table.md")
+PAGES = (
+    *ROOT.glob("*.md"),
+    *(ROOT / "docs").rglob("*.md"),
+    ROOT / "tests/ensemble/decision_table.md",
+    ROOT / "bench/results.md",
+)
 
 
 def anchors(page: Path) -> set[str]:

@@ -154,6 +154,14 @@ def test_tests_pass_although_they_cannot_be_recorded(repository, trouble):
     assert "isn't recorded for make test-changed" in result.stderr
 
 
+def test_run_without_a_browser_says_so_at_its_end(repository):
+    repository.write("tests/test_page.py", "import pytest\n@pytest.mark.browser\ndef test_page(): assert False")
+    result = repository.run(".ci/test", sys.prefix, "no-browser", "0")
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert list(read_outcomes(result.stdout).values()) == ["PASSED"] * 6
+    assert "NO TEST RAN IN A BROWSER" in result.stderr.splitlines()[-1]
+
+
 def test_tests_of_the_changed_package_run_first(repository):
     repository.write("tests/zkdash/test_own.py", "from zkdash import words\ndef test_own(): words.greet()")
     repository.test("main")

@@ -80,6 +80,21 @@ def test_missing_program_is_reported_before_anything_is_installed(checkout: Chec
     assert checkout.make("demo") == ["python ."]
 
 
+@pytest.mark.parametrize(("exit_code", "suite"), [(0, "main"), (1, "no-browser")])
+def test_tests_without_a_browser_run_if_there_is_no_chromium(checkout, tmp_path, exit_code, suite):
+    checkout.write_program(".ci/ensure", script=f'case "$*" in *chromium*) exit {exit_code} ;; esac')
+    checkout.write_program(".ci/each")
+    checkout.make("test")
+    assert f".ci/test .venv {suite} " in (tmp_path / "log").read_text()
+
+
+def test_long_tests_of_ci_fail_if_there_is_no_chromium(checkout):
+    checkout.write_program(".ci/ensure", script='case "$*" in *chromium*) echo no browser >&2; exit 1 ;; esac')
+    with pytest.raises(subprocess.CalledProcessError) as failure:
+        checkout.make("test-long")
+    assert b"no browser" in failure.value.stderr
+
+
 def test_demo_uses_uv(checkout: Checkout) -> None:
     assert checkout.make("demo", uv="./uv") == ["uv ."]
 

@@ -1,4 +1,4 @@
-"""The sample configuration works after each step, and is the same in the README, the manual and on the overview."""
+"""The sample configuration works after each step, and is the same in the manual and on the overview."""
 
 from __future__ import annotations
 
@@ -72,9 +72,16 @@ def test_third_step_lets_a_colleague_look(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("step", [CLUSTER, ALERT], ids=["cluster", "alert"])
-def test_readme_and_manual_have_the_same_steps(step: str) -> None:
-    for page in ("README.md", "docs/get-started.md"):
-        assert f"```ini\n{step}\n```" in read_page(ROOT / page)
+def test_manual_has_the_same_steps(step: str) -> None:
+    assert f"```ini\n{step}\n```" in read_page(ROOT / "docs/get-started.md")
+
+
+def test_readme_has_a_hook_on_lost(configured: Configured) -> None:
+    (lines,) = re.findall(r"```ini\n(.*?)```", read_page(ROOT / "README.md"), re.DOTALL)
+    config = configured(lines)
+    assert lines.startswith(CLUSTER)
+    assert [(alert.type, "LOST" in alert.on) for alert in config.alerts] == [("webhook", True)]
+    assert config.warnings == ()
 
 
 @pytest.mark.parametrize("text", [f"```ini\n{COLLEAGUE}\n```", CERTIFICATE_COMMAND], ids=["lines", "certificate"])

@@ -17,6 +17,16 @@ AWAKE = """window.locks = []; Object.defineProperty(navigator, 'wakeLock', {valu
 }});"""
 WITHOUT_LOCK = "Object.defineProperty(navigator, 'wakeLock', {configurable: true, value: %s});"
 
+OVERLAPPING = """boxes => boxes.flatMap((one, at) => boxes.slice(at + 1).filter(other => {
+    const [a, b] = [one, other].map(each => each.getBoundingClientRect());
+    const across = Math.min(a.right, b.right) - Math.max(a.left, b.left);
+    return across > 1 && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 1;
+}).map(other => [one.innerText, other.innerText]))"""
+CUT_OFF = """boxes => boxes
+    .filter(one => one.scrollWidth > one.clientWidth + 1 || one.scrollHeight > one.clientHeight + 2)
+    .map(one => one.innerText)"""
+PARTS = ".wall__top > *, .trouble__title, .trouble__summary, .trouble__acts, .trouble__more, .cell, .wall__foot"
+
 
 def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProcess, open_page: OpenPage) -> None:
     names = [*TWELVE[:11], "team-recommendations-and-personalisation-staging"]
@@ -33,6 +43,8 @@ def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProces
     live = page.locator("#live")
     expect(live).to_have_attribute("data-state", "live")  # otherwise, there may be less room for the clusters
     expect(page.locator(".trouble").last).to_be_in_viewport(ratio=1)
+    assert page.locator(PARTS).evaluate_all(OVERLAPPING) == []
+    assert page.locator(f"#board, .trouble, {PARTS}").evaluate_all(CUT_OFF) == []
 
     assert page.evaluate("window.locks") == ["screen"]
     page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")  # the browser has released the lock

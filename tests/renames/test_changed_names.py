@@ -17,9 +17,12 @@ from tests.support.website.team_views import team_form
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.features.sharing import entrance
+from zkdash.renames.names import KnownName
+from zkdash.renames.reuse import retire_in_silence
 from zkdash.status.evidence_reader import read_maintenance
 from zkdash.store import schema
 from zkdash.store.errors import StoreUnavailable
+from zkdash.timeline.renames import Rename
 
 SHOP, KAFKA, OTHER_KAFKA = section("shop", "zk0"), section("kafka", "zk1, zk2"), section("kafka", "zk9")
 DEV = section("dev-other", "zk0") + "[grant:dev]\nusers = dan\nclusters = dev-*\n[status:all]\nclusters = *\n"
@@ -186,6 +189,25 @@ async def test_silence_of_a_removed_cluster_does_not_mute_a_different_one(dash, 
 
     assert dash.list_silenced() == {"shop", "third"}
     await assert_pages(dash, inbox, "kafka")
+
+
+@pytest.mark.parametrize(
+    ("clusters", "labels", "ends"),
+    [
+        (["kafka"], ["*"], True),
+        (["kafka", "shop"], ["kafka"], True),
+        (["kafka", "shop"], ["kafka", "shop"], False),
+        ([], ["kafka", "shop"], False),
+    ],
+)
+def test_silence_by_name_and_label_ends_if_either_had_only_the_reused_name(clusters, labels, ends):
+    matchers = json.dumps({"clusters": clusters, "labels": labels})
+    row = {"source": "api", "matchers": matchers, "created_at": 1, "ends_at": None, "ended_at": None}
+    retirement = Rename(1, "kafka", "kafka.retired-20270102", at=3, last_event_id=0, is_late=False)
+
+    changes = retire_in_silence(retirement, KnownName("kafka", "zk1:2181", added_at=0, removed_at=2), row)
+
+    assert ("ended_at" in changes) is ends
 
 
 @ONE_ENGINE

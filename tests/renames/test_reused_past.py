@@ -148,7 +148,7 @@ async def test_admins_learn_of_it_and_can_give_the_past_back(dash):
 async def test_silences_links_tokens_and_denials_come_back_with_the_past(dash, caplog):
     await dash.reload(REST, PAYROLL)
     view, token = await dash.create_view("shop", "kafka"), await dash.create_token("shop, kafka")
-    await dash.silence("kafka")
+    await dash.silence("kafka")  # those of the fixture were ended by a person
     await dash.reload(REST)
     await dash.reload(REST, SHOP)
     retired_name = dash.platform.retired_histories[0].name
@@ -162,6 +162,7 @@ async def test_silences_links_tokens_and_denials_come_back_with_the_past(dash, c
     await dash.reload(REST, denial, section("kafka", "zk9", retired_name))
     assert await dash.list_in_link(view) == await dash.list_for(token=token) == {"shop", "kafka"}
     assert dash.list_silenced() == {"kafka"}
+    assert [each["reason"] for each in await dash.list_in_api("silences") if not each["ended_at"]] == ["noisy"]
     assert not await find_past(dash, "dan")
 
 

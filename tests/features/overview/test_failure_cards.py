@@ -131,6 +131,12 @@ async def test_open_card_gets_the_public_note(site):
 
     await until(is_shown)
 
+    async def is_gone():
+        return "Public note" not in read_card(await site.text("/"), "other")
+
+    await site.client.post("/notes/public/1/retract", headers=OURS)
+    await until(is_gone)
+
 
 async def test_card_does_not_pass_the_start_of_monitoring_off_as_the_loss(site):
     site.add(config_of("new"))
@@ -168,6 +174,15 @@ async def test_open_card_follows_the_session(site, page):
 
     set_tags(site, {"other": "env=prod"})
     assert list_session_states(await site.text(page), "other") == ["CONNECTED", "SUSPENDED", "LOST"]
+
+
+async def test_card_of_a_second_outage_has_only_its_own_session_states(site):
+    await lose(site, "other")
+    site["other"].connect()
+    await site.settled()
+    await lose(site, "other")
+
+    assert list_session_states(await site.text("/"), "other") == ["CONNECTED", "SUSPENDED", "LOST"]
 
 
 @pytest.mark.parametrize(

@@ -88,10 +88,10 @@ async def test_next_page_continues_after_the_last_event(shared_site: Site, monke
 
     while url:
         page = await shared_site.text(url)
+        assert (">Newest</a>" in page) is bool(seen)
         seen += ROW.findall(page)
         older = re.search(r'rel="next" href="([^"]+)"', page)
         url = unescape(older[1]) if older else None
-        assert "topic=timeline" not in page or "before=" not in (url or "") or len(seen) == 3
 
     assert [int(each) for each in seen] == sorted(
         (event.id for event in shared_site.bus.heard["Event.recorded!"] if event.to_state), reverse=True
@@ -110,7 +110,8 @@ async def test_invalid_filters_are_named_and_valid_ones_kept(shared_site: Site) 
         assert text in page
     assert 'name="from" type="datetime-local" value="" aria-invalid="true"' in page
     assert 'name="cluster" value="a">' in page
-    assert "topic=timeline" not in page
+    assert 'id="lane-a"' not in page
+    assert 'id="lane-a"' in await shared_site.text("/timeline?cluster=a")
 
 
 @READS

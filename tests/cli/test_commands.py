@@ -194,6 +194,8 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
         (["demo", "--port", "x"], "argument --port: use a number from 0 to 65535"),
         (["demo", "--port", "65536"], "argument --port: use a number from 0 to 65535"),
         (["demo", "prod=h"], "the demo starts its own clusters: leave out prod=h"),
+        (["export", "prod:/", "a.json", "prod=h"], "unexpected a.json: write a cluster as prod=zk1:2181, and a file"),
+        (["check", "/etc/hostname"], "a file after its option, such as -c"),
         (["mcp", "here", "there"], "too many arguments: leave out there"),
         (["a=h", "--listen", "80", "zk1:2181"], "give the cluster zk1:2181 a name"),
     ],
@@ -211,6 +213,7 @@ def test_invalid_arguments_are_reported(arguments: list[str], message: str, caps
     ("command", "arguments", "name", "values"),
     [
         ("export", "prod:/a -o a.json prod=h", "clusters", ["prod=h"]),
+        ("export", "prod:/a -o a.json -- prod=h", "clusters", ["prod=h"]),
         ("run", "a=h --listen 80 b=h -c FILE c=h", "clusters", ["a=h", "b=h", "c=h"]),
         ("alerts", "test team -c FILE prod=h", "clusters", ["prod=h"]),
         ("files", "check zk1 --logs logs zk2", "folders", [Path("zk1"), Path("zk2")]),

@@ -6,6 +6,8 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.deadlines import patience_s
 from tests.support.processes.forked import run_zkdash
 from tests.support.processes.zkdash_process import ZkDashProcess
@@ -67,7 +69,8 @@ async def test_assistant_can_query_clusters_and_znodes(shared_dash: ZkDashProces
         assert json.loads(missing.content[0].text)["status"] == 404
 
 
-def test_missing_zkdash_is_reported_with_its_url() -> None:
-    done = run_zkdash("mcp", "127.0.0.1:1")
+@pytest.mark.parametrize("address", ["127.0.0.1:1", "127.0.0.2:port"])
+def test_missing_zkdash_is_reported_with_its_url(address: str) -> None:
+    done = run_zkdash("mcp", address)
     assert done.returncode == 1
-    assert done.stderr.startswith("zkdash: http://127.0.0.1:1 doesn't respond like zkdash: ")
+    assert done.stderr.startswith(f"zkdash: http://{address} doesn't respond like zkdash: ")

@@ -25,7 +25,7 @@ from zkdash.cli.program import Parser
 from zkdash.common import StartError
 from zkdash.common.bodies import BodyTooLarge, read_body, stream_body
 from zkdash.common.extras import format_install_command
-from zkdash.common.proxies import find_proxy
+from zkdash.common.proxies import bypasses_proxy
 from zkdash.common.tls import get_https_context
 
 if TYPE_CHECKING:
@@ -96,8 +96,10 @@ async def _serve(url: str, token: str) -> None:
     timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
     connector = aiohttp.TCPConnector(ssl=await get_https_context())
 
-    session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=timeout, proxy=find_proxy(url))
-    async with session:
+    if bypasses_proxy(url):  # aiohttp would send localhost to the proxy. Without trust_env, it would ignore .netrc
+        os.environ["no_proxy"] = "*"
+
+    async with aiohttp.ClientSession(connector=connector, headers=headers, timeout=timeout, trust_env=True) as session:
         endpoints = await _fetch_endpoints(session, url)
 
         async def list_tools(_context: object, _params: object) -> types.ListToolsResult:

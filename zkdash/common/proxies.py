@@ -21,12 +21,15 @@ def bypasses_proxy(url: str) -> bool:
 
     That lists host names (with all subdomains), addresses, networks such as 10.0.0.0/8, or "*".
     """
-    parts = urlsplit(url)
-    host = parts.hostname
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        return False  # the HTTP client will reject it
     proxies = getproxies_environment()
     if not host or host == "localhost":
         return True
-    if proxy_bypass_environment(f"{host}:{parts.port}" if parts.port else host, proxies):
+    if proxy_bypass_environment(f"{host}:{port}" if port else host, proxies):
         return True
     try:
         address = ipaddress.ip_address(host)

@@ -35,7 +35,7 @@ from zkdash.demo import LOOPBACK
 
 CLUSTERS = 11
 ROUND_S, OUTAGE_S, SESSION_TIMEOUT_S = 20.0, 7.0, 4
-ROUNDS, ROUNDS_PER_REPORT, ROUNDS_PER_ELECTION = 90, 15, 15
+ROUNDS, ROUNDS_PER_REPORT, ROUNDS_PER_ELECTION = 60, 15, 15
 UNITS = {"memory": "MiB", "longest pause": "ms", "threads": "running", "files": "open"}
 LIVE_PAGES = ("/", "/timeline", "/alerts", "/clusters/flaky", "/clusters/c0/znodes/tree")
 PAGES = (

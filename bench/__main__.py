@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import logging
 import resource
 import sys
 import time
@@ -60,6 +61,7 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := set(options.names) - set(NAMES):
         parser.error(f"no benchmark {min(unknown)}; there are {', '.join(NAMES)}")
+    logging.getLogger("kazoo").setLevel(logging.ERROR)  # it reports each lost connection
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     measured: dict[str, results.Measured] = {}

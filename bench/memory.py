@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import re
 import signal
 import socket
@@ -144,7 +143,6 @@ def read_figures(dash: ZkDash) -> Figures:
 
 
 def measure(_runs: int) -> Measured:
-    logging.getLogger("kazoo").setLevel(logging.ERROR)  # it reports each lost connection
     with running_scene() as scene:
         began = time.monotonic()
         measured = {"at the start": [read_figures(scene.dash)]}

@@ -24,7 +24,7 @@ INTRODUCTION = """\
 # Benchmark results
 
 `make bench` measures all of this in about two hours, and writes this page. Run nothing else meanwhile.
-A figure is the median (minimum–maximum) of several runs, in which zkdash and what it's compared with take turns.
+A figure is the median (minimum–maximum) of several runs; what zkdash is compared with is measured by the same command.
 One without a range was measured once, or didn't vary. For a section without figures, run its command.
 
 To compare with another commit, run the same command in a checkout of it: `git worktree add ../before COMMIT`, and then

@@ -196,6 +196,7 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
         (["demo", "prod=h"], "the demo starts its own clusters: leave out prod=h"),
         (["export", "prod:/", "a.json", "prod=h"], "unexpected a.json: write a cluster as prod=zk1:2181, and a file"),
         (["check", "/etc/hostname"], "a file after its option, such as -c"),
+        (["add", "zk1:2181"], "unexpected zk1:2181: write a cluster as prod=zk1:2181"),
         (["mcp", "here", "there"], "too many arguments: leave out there"),
         (["a=h", "--listen", "80", "zk1:2181"], "give the cluster zk1:2181 a name"),
     ],

@@ -123,7 +123,7 @@ def test_stored_styles_look_like_all_styles(site: ZkDashProcess, open_page: Open
     assert page.evaluate(LOOK) == with_stored_styles
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0"])
+@pytest.mark.parametrize("version", ["0.1.0", "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0", "1.7.0"])
 def test_released_snapshots_are_readable_without_current_styles(site: ZkDashProcess, page: Page, version: str) -> None:
     page.route("**/static/**/*.css", lambda route: route.fulfill(body="* { display: none; }", content_type="text/css"))
     content_by_url = {each.address: each.content for each in list_released_snapshots() if each.version == version}

@@ -1,0 +1,1 @@
+"""A company's plugins, as a package with entry points."""

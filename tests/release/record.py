@@ -14,6 +14,7 @@ import lzma
 import os
 import shutil
 import sqlite3
+import ssl
 import sys
 import tarfile
 import tempfile
@@ -33,6 +34,8 @@ from zkdash.store.schema import Connection, metadata
 
 ROOT = Path(__file__).parents[2]
 RELEASES = ROOT / "tests/data/releases"
+SYSTEM_CA_FILE = "/etc/ssl/certs/ca-certificates.crt"
+"""Stands for the system's file of authorities, which `sslrootcert=system` is read as, and which differs by machine."""
 
 
 def versions() -> list[str]:
@@ -127,7 +130,10 @@ def values_of(case: Path, folder: Path) -> dict[str, str]:
     """Return what this version reads from one recorded configuration. Raises ConfigError."""
     given = json.loads((case / "case.json").read_text())
     files = [case / file for file in given["files"]]
-    return dict(promises.of_configuration(load(files, given["environ"], given["clusters"], **given["k"]), folder))
+    ca_paths = ssl.get_default_verify_paths()._replace(cafile=SYSTEM_CA_FILE)
+    with patch.object(ssl, "get_default_verify_paths", return_value=ca_paths):
+        config = load(files, given["environ"], given["clusters"], **given["k"])
+    return dict(promises.of_configuration(config, folder))
 
 
 if __name__ == "__main__":

@@ -11,7 +11,6 @@ import json
 import lzma
 import re
 import sqlite3
-import ssl
 import tomllib
 from collections.abc import Callable, Iterable
 from functools import cache, partial
@@ -172,11 +171,7 @@ def read_archived(tmp_path_factory: pytest.TempPathFactory) -> Callable[[bytes, 
     return read
 
 
-def test_configurations_mean_the_same(
-    version: str, read_archived: Callable[[bytes, str], dict[str, str]], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    where_recorded = ssl.get_default_verify_paths()._replace(cafile="/etc/ssl/certs/ca-certificates.crt")
-    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: where_recorded)
+def test_configurations_mean_the_same(version: str, read_archived: Callable[[bytes, str], dict[str, str]]) -> None:
     archive = (RELEASES / version / "configurations.tar.xz").read_bytes()
 
     differences = changed_values(json.loads(recorded(version, "values.json")), partial(read_archived, archive))

@@ -197,6 +197,23 @@ async def test_restart_keeps_all_alerts_and_corrects_the_count() -> None:
     assert watch.see(registry([140])) == [(OTHERS, Cause.RESOLVED)]
 
 
+async def test_long_paths_have_short_subjects_that_last_through_a_restart() -> None:
+    first, second = (f"/dubbo/{'名' * 950}{number}/providers" for number in (1, 2))
+    both = Snapshot(NOW, {first: znode(), second: znode()}, {})
+    subjects = [subject for subject, _cause in Watch().see(both)]
+    assert len(set(subjects)) == 2
+    assert max(len(subject.encode()) for subject in subjects) <= 2_000
+
+    watch = Watch(firing=subjects)
+    assert watch.see(both) == []
+    assert watch.see(registry([], size=0, listing_errors={first: "no read permission"})) == []
+    assert [watch.rules._explain_if_path_changed("prod", ("znode", subject)) for subject in subjects] == ["", ""]
+
+    assert len(watch.see(Snapshot(NOW, {first: znode(children=1), second: znode()}, {}))) == 1
+    assert watch.log[0].reason.startswith(f"{first} has 1 child")
+    assert [cause for _subject, cause in watch.see(registry([]))] == [Cause.RESOLVED]
+
+
 async def test_each_znode_has_its_own_delay_even_without_room() -> None:
     watch = Watch(for_s=60)
     for first in (0, 150, 0, 150):

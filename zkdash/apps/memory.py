@@ -23,6 +23,7 @@ from zkdash.common.tasks import later
 from zkdash.store import Store
 from zkdash.store import applications as queries
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.keys import is_long_key
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.workers import Worker
 
@@ -185,7 +186,7 @@ class ApplicationMemory(Service):
         return REPLICA_SYNC_INTERVAL_S if has_replicas else math.inf
 
     async def _save(self) -> None:
-        keys = self._unsaved_keys
+        keys = {key for key in self._unsaved_keys if not is_long_key(key.root)}  # it would fail all the others
         ended = set(self._ended_dismissals)
         if not keys and not ended:
             return

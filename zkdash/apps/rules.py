@@ -14,6 +14,7 @@ from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.firing import RuleKey, RuleState
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Level, Rule
+from zkdash.store.keys import fit_key
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
@@ -25,7 +26,7 @@ FORGOTTEN_REASON = "An operator has chosen to forget the problem"
 
 def to_incident_subject(application: Application, *, with_path: bool = True) -> str:
     """Return an application's name in incidents: "kafka /prod/kafka", or "kafka" without the path."""
-    return f"{application.type.name} {application.root}" if with_path else application.type.name
+    return fit_key(f"{application.type.name} {application.root}") if with_path else application.type.name
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE, RuleConfig, ZnodeCondi
 from zkdash.rules.engine import RuleEngine, RuleTracker
 from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, SettingsLookup
 from zkdash.rules.rule import UNKNOWN, Evaluation
+from zkdash.store.keys import fit_key, is_shortened
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
@@ -107,6 +108,9 @@ def _list_matches(rule: ZnodeRuleConfig, snapshot: Snapshot) -> list[str]:
 
 def _is_gone(path: str, snapshot: Snapshot) -> bool:
     """Return whether a znode that a snapshot lacks is known not to exist."""
+    if is_shortened(path):  # its real name and ancestors are unknown
+        return snapshot.complete and not snapshot.listing_errors
+
     ancestors = paths.ancestors(path)
     if not snapshot.listing_errors.keys().isdisjoint(ancestors):
         return False
@@ -129,7 +133,7 @@ def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
     """Return whether a rule can have an evaluation for this path."""
     if rule.condition.counts_matches:
         return path == rule.path
-    return path == rule.path + OTHER_ZNODES or bool(_filter_paths([path], rule.path))
+    return path == rule.path + OTHER_ZNODES or is_shortened(path) or bool(_filter_paths([path], rule.path))
 
 
 def _filter_paths(candidates: Iterable[str], pattern: str) -> list[str]:
@@ -237,7 +241,7 @@ class _WatchedRule:
 
 def to_subject(rule_name: str, path: str) -> str:
     """Return the subject of a section's incidents: its name and the znode."""
-    return f"{rule_name} {path}".rstrip()
+    return fit_key(f"{rule_name} {path}".rstrip())
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,8 +264,7 @@ class _RuleCheck:
 
         results = check_znodes(self.rule, self.snapshot, self.now)
         shared_path = self.rule.path + OTHER_ZNODES
-        own_paths = {key[1].partition(" ")[2] for key in self.states if _extract_rule_name(key) == self.rule.name}
-        own_paths -= {"", shared_path}
+        own_paths = self._find_paths_with_state(results) - {"", shared_path}
         evaluations = {path: self._evaluate_path(path) for path in sorted(own_paths)}
 
         # After a restart, nobody knows which znodes such alerts stand for.
@@ -289,6 +292,14 @@ class _RuleCheck:
             may_hide_some = has_forgotten_shared and self._has_gaps()
             evaluations[shared_path] = self._evaluate_shared(shared_path, may_hide_some=may_hide_some)
         return evaluations
+
+    def _find_paths_with_state(self, matching_paths: Iterable[str]) -> set[str]:
+        """Return the paths in this rule's subjects. One that was shortened is returned whole if its znode exists."""
+        subjects = {key[1] for key in self.states if _extract_rule_name(key) == self.rule.name}
+        path_by_subject = {subject: subject.partition(" ")[2] for subject in subjects}
+        if any(map(is_shortened, subjects)):
+            path_by_subject |= {to_subject(self.rule.name, path): path for path in matching_paths}
+        return {path_by_subject[subject] for subject in subjects}
 
     def _evaluate_as_one(
         self, true_paths: Sequence[str], fine_path: str, *, may_hide_some: bool

@@ -25,6 +25,7 @@ from zkdash.rules.firing import (
     find_pending_rules,
 )
 from zkdash.rules.rule import Evaluation, Level, Rule, read_level
+from zkdash.store.keys import fit_key
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -198,7 +199,7 @@ class RuleTracker(Generic[E]):
             settings = settings_by_rule.get(rule.name)
             if settings is not None:
                 for subject, evaluation in rule.condition(evidence, settings).items():
-                    evaluations[rule.name, subject] = evaluation
+                    evaluations[rule.name, fit_key(subject)] = evaluation
         return evaluations
 
     def get_settings_lookup(self, cluster: str) -> SettingsLookup:

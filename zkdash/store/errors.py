@@ -19,6 +19,7 @@ _, POOLING_PROBLEM, POOLING_ADVICE = next(
 )
 RESTORE_ADVICE = 'if you have restored a backup, run "zkdash restore --set-aside", and then pg_restore again'
 _READ_ONLY_SQLSTATE = "25006"
+_LIMIT_EXCEEDED_SQLSTATE = "54000"
 _MISMATCH_SQLSTATES = {"42P07", "42701", "42710", "42P01", "42703", "42830"}
 """A table, column or constraint exists already, or a table, column or referenced key is missing."""
 
@@ -71,6 +72,11 @@ def affects_only_writes(error: BaseException) -> bool:
     """Return whether the database can still be read in spite of this error."""
     message = _extract_driver_message(error).lower()
     return any(text in message for text in ("read-only", "readonly", "is full", "no space left", "is locked"))
+
+
+def is_too_large(error: BaseException) -> bool:
+    """Return whether PostgreSQL has refused a value for its size, as it does with a long text in an index."""
+    return isinstance(error, DBAPIError) and getattr(error.orig, "sqlstate", "") == _LIMIT_EXCEEDED_SQLSTATE
 
 
 def is_read_only(driver_error: BaseException) -> bool:

@@ -8,7 +8,6 @@ any bytes as text, any number in any column, and keys of any length. Such values
 
 from __future__ import annotations
 
-import hashlib
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -27,6 +26,7 @@ from zkdash.common.progress import Progress
 from zkdash.store import Store, postgresql_restore, schema
 from zkdash.store.backup import check_backup, read_as_current_version
 from zkdash.store.errors import explain_error
+from zkdash.store.keys import SAFE_KEY_BYTES, shorten_key
 from zkdash.store.postgresql_connection import DRIVER_ERRORS
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.rows import to_storable_text
@@ -35,8 +35,6 @@ from zkdash.store.schema import Connection
 _TABLES_NOT_MOVED = (schema.compatibility, schema.leases, schema.replicas)
 """They describe the database and the processes that use it now."""
 _ROWS_PER_COPY = 2_000
-_SAFE_KEY_BYTES = 2_000
-"""PostgreSQL refuses an index entry that has more than about 2,700 bytes after compression."""
 _SHORT_KEY_BYTES = 400
 """An index has few enough text columns that each can have this much."""
 _SELECT_FOREIGN_KEYS = text("""
@@ -104,11 +102,11 @@ class _Copier:
         key_sizes = [f"ifnull(length(CAST([{column.name}] AS BLOB)), 0)" for column in _list_text_keys(table)]
         key_bytes = " + ".join(key_sizes) or "0"
 
-        rows = self._read_rows(table, f"{key_bytes} <= {_SAFE_KEY_BYTES}")
+        rows = self._read_rows(table, f"{key_bytes} <= {SAFE_KEY_BYTES}")
         for first_row in rows:
             await self._write_rows(table, chain([first_row], islice(rows, _ROWS_PER_COPY - 1)))
 
-        for row in self._read_rows(table, f"{key_bytes} > {_SAFE_KEY_BYTES}"):
+        for row in self._read_rows(table, f"{key_bytes} > {SAFE_KEY_BYTES}"):
             try:
                 async with self._target.begin_nested():
                     await self._write_rows(table, [row])
@@ -214,6 +212,4 @@ def _to_key(value: str | bytes) -> str:
 
 
 def _to_short_key(value: str | bytes) -> str:
-    """Return the beginning of a text and its hash, so that different keys stay different."""
-    beginning = _to_text(value).encode()[:_SHORT_KEY_BYTES].decode(errors="ignore")
-    return f"{beginning}…{hashlib.sha256(_to_bytes(value)).hexdigest()[:16]}"
+    return shorten_key(_to_bytes(value), _SHORT_KEY_BYTES)

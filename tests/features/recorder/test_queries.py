@@ -2,11 +2,26 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
+from types import SimpleNamespace
 
-from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, Operation, change_from_row, change_to_row, value_to_columns
+import pytest
+from kazoo.protocol.states import ZnodeStat
+
+from zkdash.features.recorder import queries, subtree
+from zkdash.features.recorder.changes import (
+    Change,
+    Operation,
+    change_from_row,
+    change_to_row,
+    rows_to_known_znodes,
+    value_to_columns,
+)
 from zkdash.store import Store
+from zkdash.store.keys import fit_key
+
+LONG_PATH = "/a/" + random.Random(1).randbytes(6_000).hex()
 
 
 def change(path: str, operation: Operation, zxid: int | None, value: bytes | None = b"", at: int = 5) -> Change:
@@ -34,6 +49,40 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
     assert [(row["path"], row["operation"]) for row in then] == [("/a", "set"), ("/a/b", "create")]
     assert {row["path"] for row in known} == {"/a", "/A/c"}
     assert size == 5 * queries.ROW_BYTES + 3
+
+
+async def test_only_paths_that_the_index_refuses_are_shortened(store: Store) -> None:
+    all_paths = ["/a", LONG_PATH, LONG_PATH + "2", "/a/" + "x" * 6_000, "/b"]
+    made = [change(path, Operation.CREATE, 1) for path in all_paths] + [change(LONG_PATH, Operation.DELETE, None)]
+    async with store.begin() as connection:
+        await queries.insert_changes(connection, [change_to_row(one) for one in made])
+        stored = await queries.find_changes(connection, "prod")
+        own = await queries.find_changes(connection, "prod", path=LONG_PATH, excludes_descendants=True)
+
+    if connection.dialect.name == "postgresql":
+        all_paths[1:3] = map(fit_key, all_paths[1:3])
+    assert [row["path"] for row in reversed(stored)][:5] == all_paths
+    assert [row["operation"] for row in own] == ["delete", "create"]
+
+
+async def test_znode_with_a_shortened_path_is_recognised_after_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def crawl(*_arguments, **_options):
+        stat = ZnodeStat(1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1)
+        yield SimpleNamespace(paths=[LONG_PATH], data=[b""], stats=[stat], failed=[], progress=SimpleNamespace(total=1))
+
+    async def save(changes):
+        assert changes == []
+
+    monkeypatch.setattr(subtree, "crawl", crawl)
+    row = change_to_row(replace(change(fit_key(LONG_PATH), Operation.CREATE, 1), version=0))
+    known = rows_to_known_znodes([row])
+
+    result = await subtree.record_differences(
+        SimpleNamespace(name="prod"), "/a", known_znodes=known, newest_recorded_zxid=1, gap_start=2, now=int, save=save
+    )
+
+    assert result.missing_paths == set()
+    assert list(known) == [LONG_PATH]
 
 
 async def test_pruning_moves_the_start_of_the_recording(store: Store) -> None:

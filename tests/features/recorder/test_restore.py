@@ -13,6 +13,7 @@ from zkdash.features.recorder.restore import (
     find_differences,
     to_exported_znodes,
 )
+from zkdash.store.keys import fit_key
 from zkdash.znodes.export import ExportOptions, export_known
 from zkdash.znodes.masking import MARK_BYTES
 
@@ -56,6 +57,12 @@ def test_scripts_check_versions_and_name_what_they_leave_out() -> None:
         assert "# /n: it didn't exist then, and scripts never delete znodes" in text
         assert "/s was not restored: parts of its data are masked." in text
     compile(python, "script", "exec")
+
+
+def test_scripts_never_create_a_znode_under_its_shortened_path() -> None:
+    whole = "/a" + "b" * 3_000
+    differences = find_differences([change(1, whole), change(2, fit_key(whole + "c"))], [])
+    assert [znode.path for znode in differences if not znode.skip_reason] == [whole]
 
 
 def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:

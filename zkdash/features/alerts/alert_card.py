@@ -23,6 +23,7 @@ from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.wording import describe_zookeeper, name_problem
+from zkdash.store.keys import is_shortened
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.applications import find_application, summarize_problems
 from zkdash.web.components.cluster_status import ServerMark, list_server_marks
@@ -109,6 +110,8 @@ def find_path_to_open(subject: str) -> str:
     _rule_name, _, path = subject.removesuffix(OTHER_ZNODES).partition(" ")
     if not path.startswith("/"):
         return ""
+    if is_shortened(path):
+        path = path.rpartition("/")[0]
     return "/".join(takewhile(lambda name: not glob.has_magic(name), path.split("/"))) or "/"
 
 

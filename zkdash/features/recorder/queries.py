@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from itertools import groupby
 from typing import Any, NamedTuple, TypedDict, Unpack
 
 from sqlalchemy import delete, false, func, insert, or_, select, update
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import ColumnElement, Select
 
 from zkdash.features.recorder.changes import NO_ZXID
+from zkdash.store.errors import is_too_large
 from zkdash.store.events import take_event_lock
+from zkdash.store.keys import fit_key, is_long_key
 from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, znode_changes
@@ -37,8 +41,29 @@ async def insert_changes(connection: Connection, rows: Sequence[Row]) -> None:
     """Insert changes in this order, except those that another replica has already recorded."""
     await take_event_lock(connection)  # one writer at a time, so that ids become visible in order
     new_rows = await _drop_repeated_deletions(connection, rows)
-    if new_rows:
-        await connection.execute(insert_into(connection, znode_changes).on_conflict_do_nothing(), new_rows)
+    for has_long_path, group in groupby(new_rows, lambda row: is_long_key(row["path"])):
+        if has_long_path and connection.dialect.name == "postgresql":
+            for row in group:
+                await _insert_whole_or_shortened(connection, row)
+        else:
+            await _insert_rows(connection, list(group))
+
+
+async def _insert_whole_or_shortened(connection: Connection, row: Row) -> None:
+    """Whether a long path fits into PostgreSQL's index depends on how well it compresses, so only trying tells."""
+    try:
+        async with connection.begin_nested():
+            await _insert_rows(connection, [row])
+    except DBAPIError as error:
+        if not is_too_large(error):
+            raise
+        shortened = {**row, "path": fit_key(row["path"])}
+        await _insert_rows(connection, await _drop_repeated_deletions(connection, [shortened]))
+
+
+async def _insert_rows(connection: Connection, rows: Sequence[Row]) -> None:
+    if rows:
+        await connection.execute(insert_into(connection, znode_changes).on_conflict_do_nothing(), rows)
 
 
 async def _drop_repeated_deletions(connection: Connection, rows: Sequence[Row]) -> Sequence[Row]:
@@ -77,7 +102,12 @@ def _is_within(root: str) -> ColumnElement[bool]:
     if root == "/":
         return _change.path != ""  # always true
     is_descendant = func.substr(_change.path, 1, len(root) + 1) == f"{root}/"  # LIKE would ignore case in SQLite
-    return (_change.path == root) | is_descendant
+    return _is_znode(root) | is_descendant
+
+
+def _is_znode(path: str) -> ColumnElement[bool]:
+    """Return a condition that matches a znode, even if its path had to be shortened."""
+    return _change.path.in_([path, fit_key(path)]) if is_long_key(path) else _change.path == path
 
 
 def _is_within_any(roots: Collection[str]) -> ColumnElement[bool]:
@@ -207,7 +237,7 @@ async def find_changes(connection: Connection, cluster: str, **filters: Unpack[C
         (filters.get("until"), lambda until: _change.at < until),
         (filters.get("before_id"), lambda before_id: _change.id < before_id),
     )
-    matches_path = _change.path == path if filters.get("excludes_descendants") else _is_within(path)
+    matches_path = _is_znode(path) if filters.get("excludes_descendants") else _is_within(path)
     query = select(znode_changes).where(_change.cluster == cluster, matches_path, *conditions)
     return await fetch(connection, query.order_by(_change.id.desc()).limit(filters.get("limit", _DEFAULT_LIMIT)))
 

@@ -16,6 +16,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.features.recorder.changes import Change, Operation
+from zkdash.store.keys import is_shortened
 from zkdash.znodes.commands import ShellCommand, build_kazoo_command, build_zkcli_command, keep_if_safe_to_paste
 from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.masking.fields import MARK
@@ -29,6 +30,7 @@ OPERATION_BYTES = 200
 MAX_COMMAND_DATA_BYTES = 200
 """Longer data is restored with a script, not with a command."""
 CHOOSE_ACL = "Choose the ACL of the restored znodes"
+SHORTENED_PATH = "its path is too long for the database, so only the beginning was recorded"
 MAX_NAMED_ZNODES = 5
 """The maximum number of znodes named in a sentence."""
 MASK_BYTES = MARK.encode()
@@ -70,6 +72,8 @@ class ZnodeDifference:
             return "it didn't exist then, and scripts never delete znodes"
         if self.past.owner:
             return "it was ephemeral, and only its client can create it"
+        if is_shortened(self.path):
+            return SHORTENED_PATH
         if self._lost_data_reason and not self._is_created_for_children:
             return self._lost_data_reason
         is_current_version_known = self.current is not None and self.current.version is not None
@@ -152,6 +156,8 @@ def describe_unrecorded_children(parents: Sequence[str]) -> str:
 
 def _describe_missing_data(change: Change) -> str:
     """Return why a znode's data isn't known as a whole; "" if it is."""
+    if is_shortened(change.path):
+        return SHORTENED_PATH
     if change.is_value_complete:
         return ""
     return "its recorded data is truncated" if change.was_value_recorded else "its data is unknown"

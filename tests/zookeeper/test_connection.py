@@ -14,8 +14,9 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from kazoo.exceptions import ConnectionLoss, NoNodeError
+from kazoo.exceptions import ConnectionLoss, NoNodeError, OperationTimeoutError
 
+from tests.support.builders import responses
 from tests.support.deadlines import patience_s
 from tests.support.fakes.scripted_server import ScriptedServer, Wire, connect_response, scripted_server
 from tests.support.linux import NEEDS_LOOPBACK_ALIASES
@@ -421,6 +422,48 @@ Node count: 5
 """
 
 
+@pytest.mark.parametrize(
+    ("password", "srvr", "is_loss"),
+    [
+        pytest.param(bytes(16), b"", False, id="Keeper without srvr"),
+        pytest.param(b"x" * 16, responses.KEEPER, False, id="Keeper with a password"),
+        pytest.param(b"x" * 16, SRVR.format(role="leader").encode(), True, id="ZooKeeper"),
+        pytest.param(b"x" * 16, b"", True, id="unknown"),
+    ],
+)
+async def test_only_keeper_may_replace_a_session_without_notice(
+    password: bytes, srvr: bytes, is_loss: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def replace(wire: Wire) -> None:
+        await wire.frame()
+        await wire.say(struct.pack("!iiqi", 0, 20_000, 2, 16) + password)
+        await wire.answer_pings()
+
+    monkeypatch.setattr(connection, "FIRST_RETRY_DELAY_S", 0.001)
+    monkeypatch.setattr(four_letter, "ask", AsyncMock(return_value=srvr))
+    async with scripted_server(stay_briefly, replace) as server, watching(server.port) as (_, signals):
+        await until(lambda: Connected(2, f"127.0.0.1:{server.port}") in signals)
+        assert (SwitchedServer() not in signals) == is_loss
+
+
+@pytest.mark.parametrize(
+    ("fell_silent", "silence_s", "is_harmless"),
+    [
+        pytest.param(True, 7.0, True, id="one server froze"),
+        pytest.param(True, 11.0, False, id="all servers froze"),
+        pytest.param(False, 11.0, True, id="closed while idle or paused"),
+    ],
+)
+async def test_keepers_session_is_lost_if_no_server_responded_for_its_timeout(
+    fell_silent: bool, silence_s: float, is_harmless: bool
+) -> None:
+    link = ReadOnlyClient("keeper:9181", session_timeout_s=10.0, listener=print).connection
+    link.negotiated_timeout_s = 10.0
+    link._last_server_fell_silent = fell_silent
+    link._heartbeat.silence_s = lambda: silence_s
+    assert await link._is_replacement_harmless(Address("keeper", 9181, "127.0.0.1"), bytes(16)) == is_harmless
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("role", "asks_anew"), [("follower", False), ("leader", True)])
 async def test_only_a_leader_proves_that_an_ensemble_was_recreated(
@@ -455,6 +498,19 @@ async def test_replies_and_errors_reach_their_callers() -> None:
         assert client.last_zxid == 7
         with pytest.raises(NoNodeError):
             await client.get_async("/b")
+
+
+@pytest.mark.parametrize("auth", [(), (("digest", "user:password"),)], ids=["ping", "credentials"])
+async def test_keeper_that_loses_its_leader_during_the_handshake_is_not_serving(auth: tuple) -> None:
+    async def time_out(wire: Wire) -> None:
+        await wire.frame()
+        await wire.say(connect_response(1, 20_000 + OWN_MS))
+        await wire.say((await wire.frame())[:4] + struct.pack("!qi", 0, OperationTimeoutError.code))
+        await wire.answer_pings()
+
+    async with scripted_server(time_out) as server, watching(server.port, auth=auth) as (_, signals):
+        await until(lambda: signals)
+        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: not serving requests", Diagnosis.NOT_SERVING)
 
 
 async def test_writes_and_blocking_calls_are_refused_before_the_socket() -> None:

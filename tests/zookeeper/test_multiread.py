@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import struct
+from collections.abc import Callable
 
 import pytest
 from hypothesis import given
@@ -26,6 +27,7 @@ from zkdash.zookeeper.protocol import (
     MULTI_HEADER,
     STAT,
     AddWatch,
+    BulkRead,
     GetAllChildrenNumber,
     MultiRead,
     RemoveWatches,
@@ -69,6 +71,21 @@ def test_each_operation_has_its_own_result_or_error() -> None:
     assert (value, nothing, names) == ((b"x", SOME_STAT), (None, SOME_STAT), ["b", "é"])
     assert isinstance(gone, NoNodeError)
     assert isinstance(denied, NoAuthError)
+
+
+@pytest.mark.parametrize("failed_opcode", [GetData.type, GetChildren.type])
+def test_keepers_errors_without_a_body_are_read_like_zookeepers(failed_opcode: int) -> None:
+    def reply(failure: Callable[[int], bytes]) -> bytes:
+        return failure(-101) + data_result(b"x") + failure(-102) + children_result() + failure(-101) + MULTI_END
+
+    keepers = reply(lambda code: MULTI_HEADER.pack(failed_opcode, False, code))
+    assert split_results(keepers, 0) == split_results(reply(error_result), 0)
+
+
+@pytest.mark.parametrize("request_", [MultiRead([]), BulkRead(MultiRead.type, MULTI_END)])
+def test_empty_multi_read_is_never_sent_because_it_can_crash_keeper(request_: MultiRead | BulkRead) -> None:
+    with pytest.raises(ValueError, match="at least one"):
+        request_.serialize()
 
 
 def test_unknown_error_code_raises_zookeeper_error() -> None:

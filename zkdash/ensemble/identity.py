@@ -17,9 +17,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.ensemble.facts import ServerConfig
-from zkdash.ensemble.samples import Sample, Server, ServerRole, is_clickhouse_keeper, may_have_restarted
+from zkdash.ensemble.samples import Sample, Server, ServerRole, may_have_restarted
 from zkdash.zookeeper.addresses import Address
-from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport
+from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport, is_clickhouse_keeper
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.admin.four_letter import RawSocketAnswer, validate_answer
 from zkdash.zookeeper.admin.stats import parse_mntr, parse_srvr

@@ -21,7 +21,7 @@ from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer, parse_server_config, to_config_metrics
 from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.quiet_probe import QUIET_TIMEOUT_S, QuietSamples, read_zabstate_zxid
-from zkdash.ensemble.samples import Sample, Server, ServerRole, is_clickhouse_keeper
+from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import (
@@ -35,6 +35,7 @@ from zkdash.zookeeper.admin import (
     LateAnswer,
     ProbeTimeout,
     Transport,
+    is_clickhouse_keeper,
     to_command_failure,
 )
 from zkdash.zookeeper.admin.commands import ProbeClient, make_foreign_admin_error

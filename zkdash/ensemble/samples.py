@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import NamedTuple
 
-from zkdash.zookeeper.admin import CommandFailure, FailureReason, PathLoad, Transport
+from zkdash.zookeeper.admin import CommandFailure, FailureReason, PathLoad, Transport, is_clickhouse_keeper
 
 _ZXID_COUNTER_BITS = 32
 
@@ -122,11 +122,6 @@ class Sample:
     def epoch(self) -> int | None:
         """The epoch of the last transaction: the upper half of its zxid. ClickHouse Keeper's zxid is only a counter."""
         return None if self.zxid is None or self.is_from_keeper else self.zxid >> _ZXID_COUNTER_BITS
-
-
-def is_clickhouse_keeper(version: str) -> bool:
-    """Return whether a version is Keeper's, which begins with the year. ZooKeeper's begins with 3."""
-    return bool(version) and not version.startswith("3.")
 
 
 ENSEMBLE_WIDE_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")

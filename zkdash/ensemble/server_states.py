@@ -9,9 +9,9 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
-from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted, is_clickhouse_keeper
+from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
 from zkdash.zookeeper import EXPECTS_NO_TLS, EXPECTS_TLS, TLS_FAILURE_PREFIX
-from zkdash.zookeeper.admin import FailureReason
+from zkdash.zookeeper.admin import FailureReason, is_clickhouse_keeper
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample

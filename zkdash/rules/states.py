@@ -64,7 +64,8 @@ RULES = (
     IncidentType(
         name="session-replaced",
         title="session replaced",
-        description="A server issued a new session without reporting that the previous one had expired.",
+        description="A server issued a new session without reporting that the previous one had expired. "
+        "ClickHouse Keeper always does, so there it only counts after a session timeout without any response.",
         severity="warning",
         firing="replaced the session without notice",
         resolved="is connected with a new session",

@@ -34,7 +34,7 @@ from zkdash.common.tasks import cancel
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.addresses import KNOWN_HOST_TIMEOUT_S, Address, resolve, server_name
-from zkdash.zookeeper.admin import CommandError, FailureReason, TlsFailed, four_letter
+from zkdash.zookeeper.admin import CommandError, FailureReason, TlsFailed, four_letter, is_clickhouse_keeper
 from zkdash.zookeeper.admin.stats import ServerStats, parse_srvr
 from zkdash.zookeeper.frames import MAX_FRAME_BYTES, Frames
 from zkdash.zookeeper.handshake import (
@@ -47,7 +47,7 @@ from zkdash.zookeeper.handshake import (
     identify_other_service,
     open_session,
 )
-from zkdash.zookeeper.protocol import get_epoch
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS, get_epoch
 from zkdash.zookeeper.request_window import RequestWindow
 from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
 
@@ -499,9 +499,13 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         wants_new_session = self._left_other_ensemble or address in self._addresses_needing_new_session
         # A server that isn't in the configuration must prove that it belongs to the ensemble by knowing our session.
         requests_new_session = wants_new_session and address not in self.others
+        continued_id = None if requests_new_session else client._session_id
         frames, reply = await open_session(
             client, address, self.credentials, timeout_s, self._create_frames, new_session=requests_new_session
         )
+        was_replaced = continued_id and reply.session_id != continued_id
+        if was_replaced and await self._is_replacement_harmless(address, reply.passwd):
+            self._on_signal(SwitchedServer())
 
         self._left_other_ensemble = False
         self._addresses_needing_new_session = set()
@@ -523,6 +527,18 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         self.avoid(self.avoided)
         self._reconnect_if_identity_is_outdated()
         return frames
+
+    async def _is_replacement_harmless(self, address: Address, new_password: bytes) -> bool:
+        """Return whether a server has only replaced the session because it's a ClickHouse Keeper, which continues none.
+
+        It's a loss on any other server, and if the session has ended because no server responded for its timeout.
+        """
+        if self._last_server_fell_silent and self._heartbeat.silence_s() >= self.negotiated_timeout_s:
+            return False
+        if new_password == NO_SESSION_PASSWORD:
+            return True  # Keeper has no use for one. This shows even if its four-letter commands are switched off
+        stats = await self._ask_srvr(address)
+        return isinstance(stats, ServerStats) and is_clickhouse_keeper(stats.version)
 
     def _create_frames(self) -> Frames:
         self._frames = Frames(self._heartbeat.note_data_received)
@@ -554,6 +570,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
     def _dispatch_reply(self, frame: bytes) -> None:
         header, offset = ReplyHeader.deserialize(frame, 0)
+        if header.err in NOT_SERVING_ERRORS:
+            self._drop_reason = "the server stopped serving requests"
+            raise ConnectionAbortedError
         if header.xid == PING_XID:
             return
         if header.xid == WATCH_XID:

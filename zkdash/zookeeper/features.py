@@ -16,12 +16,13 @@ from typing import TYPE_CHECKING, Any
 
 from cachetools import TLRUCache
 from kazoo.exceptions import UnimplementedError
-from kazoo.protocol.serialization import CloseInstance, Connect, ReplyHeader
+from kazoo.protocol.serialization import CloseInstance, Connect, GetData, ReplyHeader
 
 from zkdash.common.log import get_logger
 from zkdash.zookeeper.admin import CommandError, four_letter
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.frames import Frames
+from zkdash.zookeeper.handshake import ConnectFailed, read_connect_reply
 from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, AddWatch, GetAllChildrenNumber, MultiRead, WatchMode
 
 if TYPE_CHECKING:
@@ -42,7 +43,11 @@ UNKNOWN_RESULT_TTL_S = 60.0
 FIRST_VERSION_WITH_FEATURES = (3, 6, 0)
 TEST_SESSION_TIMEOUT_MS = 4000
 WORDS_WITH_VERSION = ("srvr", "mntr")
-TEST_REQUESTS: tuple[Any, ...] = (MultiRead(()), GetAllChildrenNumber("/"), AddWatch("/", WatchMode.PERSISTENT))
+TEST_REQUESTS: tuple[Any, ...] = (
+    MultiRead([GetData("/", None)]),
+    GetAllChildrenNumber("/"),
+    AddWatch("/", WatchMode.PERSISTENT),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +133,7 @@ class FeatureFinder:
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 tls = await self._connection.credentials.create_tls_context()
                 features = await _try_requests(address, tls)
-        except (OSError, EOFError, TimeoutError, struct.error, ValueError) as error:
+        except (ConnectFailed, OSError, EOFError, TimeoutError, struct.error, ValueError) as error:
             L.info("A server's version is unknown.", struct_data={"server": address.server, "error": repr(error)})
             self._cache_by_server[address.server] = UNKNOWN_FEATURES
             return UNKNOWN_FEATURES
@@ -167,7 +172,7 @@ async def _try_requests(address: Address, tls: ssl.SSLContext | None) -> Feature
     supported_opcodes = set()
     try:
         frames.send_frame(connect.serialize())
-        await frames.read()
+        await read_connect_reply(frames)
         with contextlib.suppress(OSError, EOFError):
             for xid, request in enumerate(TEST_REQUESTS, 1):
                 frames.send_request(xid, request)

@@ -24,11 +24,13 @@ from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import EXPECTS_NO_TLS, EXPECTS_TLS
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
-from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_MS
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS, OWN_MS, TIMEOUT_STEP_MS
 
 MAX_SASL_STEPS = 5
 AUTHENTICATION_REQUIRED = -124
 """ZooKeeper's error SESSIONCLOSEDREQUIRESASLAUTH, which enforce.auth.enabled uses for every scheme."""
+KEEPER_REJECTION = 42
+"""The protocol version in the otherwise normal answer of a ClickHouse Keeper that has no leader or is starting."""
 DIAGNOSIS_TIMEOUT_S = 1.0
 """The timeout for finding out whether a server uses TLS, or isn't ZooKeeper."""
 _MAX_ANSWER_BYTES = 128 * 1024
@@ -218,7 +220,7 @@ async def _request_session(client: Any, frames: Frames, new_session: bool) -> An
         read_only=False,
     )
     frames.send_frame(request.serialize())
-    reply, _ = Connect.deserialize(await frames.read(), 0)
+    reply = await read_connect_reply(frames)
     if reply.time_out <= 0:
         raise SessionExpiredError
 
@@ -235,13 +237,33 @@ async def _request_session(client: Any, frames: Frames, new_session: bool) -> An
     return reply
 
 
+async def read_connect_reply(frames: Frames) -> Any:
+    """Return the answer to a Connect request, as kazoo's record. Raises ConnectFailed if the server isn't serving."""
+    reply, _ = Connect.deserialize(await frames.read(), 0)
+    if reply.protocol_version == KEEPER_REJECTION:
+        raise _not_serving_error()
+    return reply
+
+
+async def _read_reply_header(frames: Frames) -> ReplyHeader:
+    """Return the header of the next reply. Raises ConnectFailed if the server isn't serving."""
+    header, _ = ReplyHeader.deserialize(await frames.read(), 0)
+    if header.err in NOT_SERVING_ERRORS:
+        raise _not_serving_error()
+    return header
+
+
+def _not_serving_error() -> ConnectFailed:
+    return ConnectFailed("not serving requests", diagnosis=Diagnosis.NOT_SERVING)
+
+
 async def _authenticate(client: Any, frames: Frames, sasl: SaslConfig | None, address: Address) -> None:
     if sasl is not None:
         await _authenticate_with_sasl(sasl, frames, address)
 
     for scheme, credential in list(client.auth_data):
         frames.send_request(AUTH_XID, Auth(0, scheme, credential))
-        header, _ = ReplyHeader.deserialize(await frames.read(), 0)
+        header = await _read_reply_header(frames)
         if header.err:
             raise AuthFailedError(f"{address.server} refused the {scheme} credentials")
 
@@ -253,7 +275,7 @@ async def _confirm_access(client: Any, frames: Frames, sasl: SaslConfig | None) 
     """
     frames.send_request(PING_XID, PingInstance)
     while True:
-        header, _ = ReplyHeader.deserialize(await frames.read(), 0)
+        header = await _read_reply_header(frames)
         if header.err == AUTHENTICATION_REQUIRED:
             finding = _describe_credentials(has_auth=bool(client.auth_data), has_sasl=bool(sasl))
             raise AuthFailedError(f"authentication required: {finding}")

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias, cast
 
-from kazoo.exceptions import EXCEPTIONS, ZookeeperError
+from kazoo.exceptions import EXCEPTIONS, ConnectionLoss, OperationTimeoutError, SessionExpiredError, ZookeeperError
 from kazoo.protocol.serialization import GetChildren, GetChildren2, GetData, long_struct, write_string
 from kazoo.protocol.states import ZnodeStat
 
@@ -39,6 +39,12 @@ RESULT_HEADER = struct.Struct("!iBii")
 STAT = struct.Struct("!qqqqiiiqiiq")
 MULTI_END = MULTI_HEADER.pack(-1, True, -1)
 ERROR_TYPE = -1
+NOT_SERVING_ERRORS = frozenset({ConnectionLoss.code, OperationTimeoutError.code, SessionExpiredError.code})
+"""Errors in a reply's header that concern the whole connection.
+
+ZooKeeper hangs up when it stops serving. ClickHouse Keeper without a leader keeps its connections, and answers every
+request with an error, even pings. It announces the end of a session with a reply that belongs to no request.
+"""
 NO_WATCH = b"\0"
 """The end of a request to read a path."""
 Operation: TypeAlias = GetData | GetChildren
@@ -146,12 +152,23 @@ class MultiRead(NamedTuple("MultiRead", [("operations", Sequence[Operation])])):
             if not isinstance(operation, GetData | GetChildren) or operation.watcher:
                 raise ValueError(f"MultiRead takes GetData and GetChildren without a watcher, not {operation!r}")
             parts += pack_operation_header(operation.type), operation.serialize()
-        return b"".join([*parts, MULTI_END])
+        return _check_payload(self.type, b"".join([*parts, MULTI_END]))
 
     @classmethod
     def deserialize(cls, buffer: bytes, offset: int) -> list[Result]:
         """Return the results. Raises InvalidReply."""
         return [parse_result(result) for result in split_results(buffer, offset)]
+
+
+def _check_payload(opcode: int, payload: bytes) -> bytes:
+    """Return a request's payload. Raises ValueError for a MultiRead without operations.
+
+    With `quorum_reads`, ClickHouse Keeper writes reads to its log. Releases until September 2026 crash on an empty
+    multi request there, and again at each start.
+    """
+    if opcode == MultiRead.type and payload == MULTI_END:
+        raise ValueError("MultiRead takes at least one operation")
+    return payload
 
 
 class GetAllChildrenNumber(NamedTuple("GetAllChildrenNumber", [("path", str)])):
@@ -225,15 +242,22 @@ def read_names(buffer: bytes, offset: int, count: int) -> tuple[list[bytes], int
 
 
 def split_results(frame: bytes, offset: int) -> list[bytes]:
-    """Return each result of a MultiRead reply, after checking its lengths. Raises InvalidReply."""
+    """Return each result of a MultiRead reply, after checking its lengths. Raises InvalidReply.
+
+    Errors are returned in ZooKeeper's format, whichever server has sent them.
+    """
     results = []
     last_end = len(frame) - len(MULTI_END)
     try:
         while offset < last_end:
-            opcode, is_done, _, length = RESULT_HEADER.unpack_from(frame, offset)
+            opcode, is_done, error_code, length = RESULT_HEADER.unpack_from(frame, offset)
             end = offset + RESULT_HEADER.size
             if is_done:
                 raise InvalidReply("a MultiRead reply with more after its end")
+            if error_code and opcode in _READ_HEADERS:  # ClickHouse Keeper keeps the read's opcode, and sends no body
+                results.append(pack_error_result(error_code))
+                offset += MULTI_HEADER.size
+                continue
             if opcode == GetData.type:
                 end += STAT.size + (length if length > 0 else 0)
             elif opcode == GetChildren.type and length in (0, -1):  # -1 is jute's null list
@@ -279,7 +303,7 @@ class RawRead(NamedTuple("RawRead", [("type", int), ("payload", bytes)])):
     """Any read request, already serialised."""
 
     def serialize(self) -> bytes:
-        return self.payload
+        return _check_payload(self.type, self.payload)
 
     @classmethod
     def deserialize(cls, buffer: bytes, offset: int) -> RawReply:

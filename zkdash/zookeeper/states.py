@@ -49,7 +49,7 @@ class SwitchedServer:
     """zkdash connects again, and may get a new session. This isn't an outage.
 
     zkdash has left its server or changed its credentials, or the next server doesn't know a session that can't have
-    expired yet: a local one.
+    expired yet: a local one, or any session of ClickHouse Keeper.
     """
 
 

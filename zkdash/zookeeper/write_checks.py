@@ -38,7 +38,7 @@ from zkdash.zookeeper.admin import CommandError, FailureReason
 from zkdash.zookeeper.admin.four_letter import ask
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.handshake import ConnectFailed, describe_network_error, open_session
-from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
@@ -395,20 +395,22 @@ class CheckSession:
     async def can_move(self, from_address: Address, to_address: Address) -> bool | None:
         """Return whether a session opened on one server can continue on another; None if that can't be tested.
 
-        Only servers of the same ensemble know each other's sessions.
+        Only servers of the same ensemble know each other's sessions. ClickHouse Keeper proves nothing: it accepts any
+        session, and replaces it.
         """
         try:
             async with asyncio.timeout(MOVE_TEST_TIMEOUT_S):
                 await self._shake_hands(from_address, new_session=True)
+                opened_id = self._session_id
                 self.hang_up()
                 await self._shake_hands(to_address, new_session=False)
+                return self._session_id == opened_id
         except SessionExpiredError:
             return False
         except (ConnectFailed, AuthFailedError, TimeoutError):
             return None
         finally:
             self.close_without_waiting()
-        return True
 
     def _on_connection_accepted(self) -> Frames:
         self.has_reached_server = True
@@ -441,6 +443,9 @@ class CheckSession:
         else:
             reason = ", ".join(f"error {header.err}" for header in headers if header.err)
 
+        if any(header.err in NOT_SERVING_ERRORS for header in headers):
+            self.close_without_waiting()
+            raise ConnectFailed("stopped serving requests")
         if reason or [header.xid for header in headers] != xids:
             self.close_without_waiting()
             raise ConnectFailed(f"sent an invalid reply ({reason or 'to another request'})")

@@ -49,7 +49,7 @@ class Wire:
 
 def connect_response(session_id: int, timeout_ms: int) -> bytes:
     """Return ZooKeeper's ConnectResponse: protocol, timeout, session, password, read-only."""
-    return struct.pack("!iiqi", 0, timeout_ms, session_id, 16) + bytes(16) + b"\0"
+    return struct.pack("!iiqi", 0, timeout_ms, session_id, 16) + b"never only zeros" + b"\0"
 
 
 @dataclass

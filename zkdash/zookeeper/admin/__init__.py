@@ -268,3 +268,8 @@ def to_command_error(error: OSError) -> CommandError:
         case _:
             reason = error.strerror or str(error) or type(error).__name__
             return CommandError(FailureReason.UNREACHABLE, reason.lower())
+
+
+def is_clickhouse_keeper(version: str) -> bool:
+    """Return whether a version is Keeper's, which begins with the year. ZooKeeper's begins with 3."""
+    return bool(version) and not version.startswith("3.")

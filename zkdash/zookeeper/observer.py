@@ -4,7 +4,11 @@ An observer receives committed transactions and has no vote. This one only liste
 allowlist. It never acknowledges transactions or keeps clients' sessions alive, and it uses a server id that no server
 of the ensemble has.
 
-It only requests transactions that leaders keep in memory, so servers don't have to read from disk or send a snapshot.
+It only requests transactions that leaders keep in memory. If many more are committed while it's joining, the server
+reads its log from disk all the same, or begins to send a snapshot, at which the observer hangs up.
+
+A server queues what an observer hasn't received in its heap, without a limit, as long as its pings are answered. So
+the observer also hangs up if it falls behind.
 
 Sources: ZooKeeper's zookeeper.jute, LearnerHandler, Leader and ObserverMaster.
 """
@@ -12,9 +16,11 @@ Sources: ZooKeeper's zookeeper.jute, LearnerHandler, Leader and ObserverMaster.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import ssl
 import struct
+import time
 from collections.abc import AsyncGenerator, Collection, Iterator, Sequence
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, NamedTuple
@@ -51,6 +57,11 @@ leaves a margin.
 ANSWER_TIMEOUT_S = 10.0
 MAX_SILENCE_S = 30.0
 """How long to wait for the next packet before giving up. Leaders send two pings per tick, which is usually 2 s."""
+MAX_LAG_S = 5.0
+LAG_TOLERATED_FOR_S = 2.0
+"""The time to catch up after zkdash or the leader has stood still."""
+MAX_CLOCK_DRIFT = 0.001
+"""How much slower the leader's clock may run. NTP corrects a clock by at most half of this."""
 CHUNK_BYTES = 1024 * 1024
 BATCH_WINDOW_S = 0.05
 MIN_BATCH_BYTES = 64 * 1024
@@ -83,6 +94,14 @@ class CannotListen(Exception):
 
 class TransactionsMissed(Exception):
     """The transactions after the requested one are only available as a snapshot."""
+
+
+class FellBehind(Exception):
+    """Transactions are committed faster than they arrive. The last one that did has the time `last_committed_at`."""
+
+    def __init__(self, last_committed_at: int) -> None:
+        super().__init__()
+        self.last_committed_at = last_committed_at
 
 
 class Packet(IntEnum):
@@ -154,6 +173,8 @@ class NewTransactions(NamedTuple):
 
     zxid: int
     transactions: list[Transaction]
+    age_s: float = 0.0
+    """How long ago the server sent this. It may have committed others since."""
 
 
 # Sending
@@ -252,6 +273,60 @@ def is_recent(zxid: int, last_zxid: int) -> bool:
 # Listening
 
 
+class LagMeter:
+    """Measures how far the transactions of one connection lag behind. Pure.
+
+    The lag grows while transactions arrive further apart than they were committed. Only such differences count, so
+    it doesn't matter what time the leader has, or how old the first transactions are.
+    """
+
+    def __init__(self) -> None:
+        self.lag_s = 0.0
+        self._last_committed_at: int | None = None
+        self._last_received_at = 0.0
+        self._last_in_time_at = 0.0
+        self._last_read_at = math.inf
+        self._stall_began_at = 0.0
+        self._stall_ended_at = -math.inf
+
+    @property
+    def age_s(self) -> float:
+        """How old the last data may be. After zkdash has stood still, it reads what has waited in the socket."""
+        if self._last_read_at - self._stall_ended_at > LAG_TOLERATED_FOR_S:
+            return self.lag_s
+        return max(self.lag_s, self._last_read_at - self._stall_began_at)
+
+    @property
+    def is_too_far_behind(self) -> bool:
+        return self._last_received_at - self._last_in_time_at > LAG_TOLERATED_FOR_S
+
+    def note_read(self, at: float) -> None:
+        """Note that any data has arrived (monotonic)."""
+        if at - self._last_read_at > MAX_LAG_S:
+            self._stall_began_at = self._last_read_at
+            self._stall_ended_at = at
+        self._last_read_at = at
+
+    def note_transaction(self, committed_at: int, received_at: float) -> None:
+        """Note a transaction's time by the leader's clock (UTC ms), and when it arrived (monotonic)."""
+        was_in_time = self.lag_s <= MAX_LAG_S
+        if self._last_committed_at is not None:
+            committed_apart_s = max(0, committed_at - self._last_committed_at) / 1000  # the clock may be set back
+            received_apart_s = (received_at - self._last_received_at) * (1 - MAX_CLOCK_DRIFT)
+            self.lag_s = max(0.0, self.lag_s + received_apart_s - committed_apart_s)
+
+        self._last_committed_at = committed_at
+        self._last_received_at = received_at
+        if was_in_time or self.lag_s <= MAX_LAG_S:
+            self._last_in_time_at = received_at
+
+    def note_idle(self) -> None:
+        """Note that the server had nothing more to send."""
+        self.lag_s = 0.0
+        self._last_committed_at = None
+        self._last_in_time_at = self._last_received_at
+
+
 async def listen(
     address: Address,
     after_zxid: int,
@@ -262,9 +337,10 @@ async def listen(
     """Yield all transactions committed after the zxid `after_zxid`, without gaps.
 
     The first item, which may be empty, means that listening has started. `member_ids` are the ids of the ensemble's
-    servers. Raises CannotListen and TransactionsMissed.
+    servers. Raises CannotListen, TransactionsMissed and FellBehind.
     """
     observer = _Observer(server_id=choose_unused_id(member_ids), start_zxid=after_zxid)
+    lag_meter = LagMeter()
     server = address.server
     writer: asyncio.StreamWriter | None = None
     try:
@@ -281,8 +357,16 @@ async def listen(
                 raise ConnectionResetError
 
             committed = observer.receive(chunk, writer)
+            lag_meter.note_read(time.monotonic())
+            if observer.is_idle:
+                lag_meter.note_idle()
+            elif committed:
+                lag_meter.note_transaction(committed[-1].at, time.monotonic())
+
             if observer.is_accepted:
-                yield NewTransactions(observer.last_zxid, committed)
+                yield NewTransactions(observer.last_zxid, committed, lag_meter.age_s)
+                if lag_meter.is_too_far_behind:
+                    raise FellBehind(committed[-1].at)
                 if len(chunk) < MIN_BATCH_BYTES:
                     await _pause_reading(writer, BATCH_WINDOW_S)
     except TimeoutError:
@@ -326,6 +410,12 @@ class _Observer:
         self._start_zxid = start_zxid
         self._buffer = bytearray()
         self._proposal_by_zxid: dict[int, bytes] = {}
+        self._was_last_packet_ping = False
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing has followed the last ping. In a backlog, the next packet would have come with it."""
+        return self._was_last_packet_ping and not self._buffer
 
     def introduce(self, writer: asyncio.StreamWriter) -> None:
         known_config_version = 0
@@ -337,6 +427,7 @@ class _Observer:
         self._buffer += chunk
         committed: list[Transaction] = []
         for kind, zxid, data in _take_packets(self._buffer):
+            self._was_last_packet_ping = kind == Packet.PING
             match kind:
                 case Packet.LEADERINFO:
                     writer.write(serialize_packet(Packet.ACKEPOCH, self._start_zxid, NO_EPOCH))

@@ -4,6 +4,8 @@ One task receives transactions, so that the leader never waits, and puts them in
 The last recorded transaction is stored with the changes. After a crash or a lost connection, recording continues from
 there if the leader still has the transactions that followed. Otherwise the subtrees are read and compared with the
 recorded state, and the gap is shown.
+
+If transactions are committed faster than they arrive, listening pauses, and for longer each time.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import (
@@ -44,6 +47,7 @@ from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.crawl import CrawlStopped
 from zkdash.zookeeper.observer import (
     CannotListen,
+    FellBehind,
     NewTransactions,
     Transaction,
     TransactionsMissed,
@@ -64,6 +68,13 @@ MIN_RECONNECT_DELAY_S = 0.25
 MAX_RECONNECT_DELAY_S = 60.0
 """The first and the longest delay before listening again. It doubles until a connection is stable."""
 STABLE_CONNECTION_S = 60.0
+MIN_PAUSE_S = 30.0
+MAX_PAUSE_S = 3600.0
+"""The first and the longest pause after listening has burdened a server."""
+KEPT_UP_S = 600.0
+"""After listening for so long, the next pause is the first one again."""
+MAX_MISSED_JOINS = 3
+"""For how many attempts in a row a server may begin to send a snapshot. After an election, one or two are normal."""
 MAX_QUEUED_BYTES = 32 * 1024 * 1024
 """If the queue grows beyond this, it's dropped, and the subtrees are read again."""
 TRANSACTION_OVERHEAD_BYTES = 500
@@ -86,6 +97,13 @@ class _RepeatedWrite(NamedTuple):
     write_count: int
 
 
+def choose_pause_s(last_pause_s: float, listened_s: float) -> float:
+    """Return how long not to listen, after an attempt that has burdened a server. `last_pause_s` is 0 at first."""
+    if listened_s >= KEPT_UP_S:
+        return MIN_PAUSE_S
+    return min(max(2 * last_pause_s, MIN_PAUSE_S), MAX_PAUSE_S)
+
+
 class ListeningRecorder(Recorder):
     """Records the transactions of an ensemble until it's cancelled."""
 
@@ -102,6 +120,7 @@ class ListeningRecorder(Recorder):
         self._listen_error = ""
         self._record_error = ""
         self._reread_error = ""
+        self._missed_join_count = 0
 
         self._last_received_zxid: int | None = None
         """The last received transaction; None if the ensemble can no longer send what followed it."""
@@ -178,31 +197,54 @@ class ListeningRecorder(Recorder):
 
     async def _receive_forever(self) -> None:
         delay_s = MIN_RECONNECT_DELAY_S
+        pause_s = 0.0
         while True:
             began = time.monotonic()
             listen_error = ""
+            reason_to_pause = ""
             try:
                 await self._listen_to_any_server()
+            except FellBehind as error:
+                # The gap begins with what was still on its way.
+                self._last_received_at = min(self._last_received_at or self.now(), error.last_committed_at)
+                reason_to_pause = f"it can't receive the transactions from {self.observed_server} fast enough"
             except TransactionsMissed:
                 self._last_received_zxid = None  # so that the next connection reads the subtrees again
+                self._missed_join_count += 1
+                if self._missed_join_count >= MAX_MISSED_JOINS:
+                    reason_to_pause = "it can't join without a snapshot"
             except CannotListen as error:
                 listen_error = f"zkdash can't observe the ensemble and is retrying: {error}."
 
-            was_connected = bool(self.observed_server)
-            if was_connected and self._last_received_at is not None:
-                self._enqueue_work(partial(self._store_gap_starts, self._last_received_at))
-            if was_connected or listen_error != self._listen_error:
-                self.observed_server = ""
-                self._listen_error = listen_error
-                self.publish_update()
+            listened_s = time.monotonic() - began
+            if reason_to_pause:
+                pause_s = choose_pause_s(pause_s, listened_s)
+                listen_error = (
+                    f"zkdash has paused observing for {format_duration(round(pause_s * 1000))} to protect the servers: "
+                    f"{reason_to_pause}. If this recurs, record with watches (observer = no)."
+                )
+            elif listened_s >= KEPT_UP_S:
+                pause_s = 0.0
+            self._note_end_of_listening(listen_error)
 
-            if time.monotonic() - began > STABLE_CONNECTION_S:
+            if reason_to_pause:
+                await asyncio.sleep(pause_s)
+            if listened_s > STABLE_CONNECTION_S:
                 delay_s = MIN_RECONNECT_DELAY_S
             if self.container.is_connected():
                 await asyncio.sleep(delay_s * random.uniform(0.5, 1.0))  # noqa: S311 - no secret
                 delay_s = min(2 * delay_s, MAX_RECONNECT_DELAY_S)
             while not self.container.is_connected():  # noqa: ASYNC110 - each attempt needs zkdash's session
                 await asyncio.sleep(MIN_RECONNECT_DELAY_S)
+
+    def _note_end_of_listening(self, listen_error: str) -> None:
+        was_connected = bool(self.observed_server)
+        if was_connected and self._last_received_at is not None:
+            self._enqueue_work(partial(self._store_gap_starts, self._last_received_at))
+        if was_connected or listen_error != self._listen_error:
+            self.observed_server = ""
+            self._listen_error = listen_error
+            self.publish_update()
 
     async def _listen_to_any_server(self) -> None:
         """Listen to the first server that accepts the connection, usually the leader. Never returns."""
@@ -230,6 +272,7 @@ class ListeningRecorder(Recorder):
                         if not self.observed_server:  # the first message
                             self.observed_server = address.server
                             self._listen_error = ""
+                            self._missed_join_count = 0
                             self._enqueue_work(resolve_gap)
                             self.publish_update()
                         self._report_sessions(received.transactions)
@@ -253,7 +296,7 @@ class ListeningRecorder(Recorder):
                 self._queue.append(relevant_part)
                 self._queued_bytes += TRANSACTION_OVERHEAD_BYTES + relevant_part.size
         self._last_received_zxid = received.zxid
-        self._last_received_at = self.now()
+        self._last_received_at = self.now() - round(received.age_s * 1000)  # later changes may be on their way
 
         if self._queued_bytes > MAX_QUEUED_BYTES:
             self._replace_queue_with_reread(received.zxid, self._last_received_at)

@@ -8,8 +8,9 @@ import pytest
 from tests.support.fakes.tree_server import TreeServer
 from tests.support.until import until
 from zkdash.common.tasks import cancel
+from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.bulk_reads import BulkReads
-from zkdash.zookeeper.reply_budget import MAX_PENDING_BYTES
+from zkdash.zookeeper.reply_budget import MAX_PENDING_BYTES, turn_to_count
 
 LARGE = bytes(MAX_PENDING_BYTES // 4)
 VALUES = {"/small": b"x", "/page": LARGE, "/held": LARGE}
@@ -76,3 +77,19 @@ async def test_lost_connection_frees_its_part_of_the_budget():
 
         await until(lambda: server.sent_values["/held"] == 5)
         assert reads[0].exception()
+
+
+async def test_server_counts_one_subtree_at_a_time():
+    server = Address("zk1", 2181, "192.0.2.1")
+
+    async def may_count(address, path, max_wait_s):
+        async with turn_to_count(address, path, max_wait_s) as has_turn:
+            return has_turn
+
+    async with turn_to_count(server, "/a"):
+        patient = asyncio.create_task(may_count(server, "/b", None))
+        assert not await may_count(server, "/b", 0.001)
+        assert await may_count(server, "/", 0)
+        assert await may_count(Address("zk2", 2181, "192.0.2.2"), "/b", 0)
+        assert not patient.done()
+    assert await patient

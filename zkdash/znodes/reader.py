@@ -281,7 +281,8 @@ class ClusterReader:
         """Like `zkdash.zookeeper.crawl.crawl`, but skips hidden znodes and masks secrets."""
         sees_whole_subtree = self.may_see_all(root)
         try:
-            async with contextlib.aclosing(crawl(self._cluster, root, data=data, resume=resume)) as batches:
+            batches = crawl(self._cluster, root, data=data, resume=resume, needs_total=False)
+            async with contextlib.aclosing(batches):
                 async for batch in batches:
                     if not self.may_list(root):  # only now, so that a hidden znode takes as long as a missing one
                         raise NoNodeError

@@ -23,6 +23,7 @@ from zkdash.zookeeper import ReplyTooLarge
 from zkdash.zookeeper.crawl import MAX_ZNODES_PER_S
 from zkdash.zookeeper.protocol import GetAllChildrenNumber, pack_read, parse_result
 from zkdash.zookeeper.read_pipeline import MAX_PIPELINED_REQUESTS, NO_STAT, RawResult, ReadPipeline
+from zkdash.zookeeper.reply_budget import turn_to_count
 from zkdash.zookeeper.sized_reads import MAX_SET_BYTES, MAX_SET_SIZE, count_bytes, read_set, suggest_set_size
 
 if TYPE_CHECKING:
@@ -89,7 +90,8 @@ class BulkReads:
         if not (await self._client.features.get()).all_children_number:
             return None
         try:
-            descendant_count: int = await self._ask(lambda: self._client.ask(GetAllChildrenNumber(server_path)))
+            async with turn_to_count(self._client.connection.address, server_path):
+                descendant_count: int = await self._ask(lambda: self._client.ask(GetAllChildrenNumber(server_path)))
         except ZookeeperError:
             return None
         return descendant_count + 1  # with the znode itself

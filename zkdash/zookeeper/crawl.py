@@ -29,6 +29,7 @@ from zkdash.zookeeper import InvalidReply
 from zkdash.zookeeper.frontier import CrawlReply, Frontier, ReadBatch, split_batches
 from zkdash.zookeeper.protocol import GetAllChildrenNumber
 from zkdash.zookeeper.read_pipeline import RawResult, ReadPipeline
+from zkdash.zookeeper.reply_budget import turn_to_count
 from zkdash.zookeeper.reply_timeout import ReplyTimedOut, wait_for_reply
 from zkdash.zookeeper.sized_reads import MAX_SET_SIZE, count_bytes, read_set, suggest_set_size
 
@@ -43,13 +44,15 @@ MAX_SET_DURATION_S = 0.1
 MAX_BATCH_SIZE = 512
 MAX_BATCH_BYTES = 256 * 1024
 """A Batch ends with the znode that reaches one of these, so that its processing doesn't block the event loop."""
+MAX_WAIT_FOR_COUNT_S = 0.25
+"""How long a crawl waits for other counts at its server, if its own would only show the progress."""
 CONNECTION_ERRORS = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError, UnimplementedError)
 
 
 @dataclass(frozen=True, slots=True)
 class CrawlProgress:
     """The progress of a crawl: how many `znodes` were read, how many `failed`, and how many were deleted meanwhile
-    (`gone`). `total` is the server's count at the start (None if it can't count). `rate` is in znodes per second;
+    (`gone`). `total` is the server's count at the start (None if it hasn't counted). `rate` is in znodes per second;
     `left_s` is the estimated time left.
     """
 
@@ -105,17 +108,25 @@ def crawl(
     data: bool,
     rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
+    needs_total: bool = True,
 ) -> AsyncGenerator[Batch, None]:
     """Read every znode from `root` down: its path and number of children, and with `data` its value and stat.
 
     To stop early, close the generator: `async with contextlib.aclosing(crawl(…)) as batches`.
+    Without `needs_total`, the znodes aren't counted first if the server is busy with other counts.
 
     Raises ClusterUnavailable and InvalidPath immediately. During the crawl, raises CrawlStopped, and kazoo's
     NoNodeError and NoAuthError for `root` itself.
     """
     client = container.ZooKeeper.Client
     return crawl_with_client(
-        client, container._to_server_path(root), root, data=data, rate_limit=rate_limit, resume=resume
+        client,
+        container._to_server_path(root),
+        root,
+        data=data,
+        rate_limit=rate_limit,
+        resume=resume,
+        needs_total=needs_total,
     )
 
 
@@ -127,11 +138,12 @@ async def crawl_with_client(
     data: bool,
     rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
+    needs_total: bool = True,
 ) -> AsyncGenerator[Batch, None]:
     """Like `crawl`, but for the path `server_root` on the server, which is displayed as `displayed_root`."""
     async with client.crawls.turn:
         running_crawl = _Crawl(client, resume or Frontier(server_root, displayed_root, data=data))
-        await running_crawl.prepare(server_root)
+        await running_crawl.prepare(server_root, max_wait_s=None if needs_total else MAX_WAIT_FOR_COUNT_S)
         is_root_reply = resume is None
         async with contextlib.aclosing(running_crawl.read_replies(rate_limit)) as replies:
             async for reply in replies:
@@ -168,10 +180,13 @@ class _Crawl:
             elapsed_s=elapsed_s,
         )
 
-    async def prepare(self, server_root: str) -> None:
-        """Count the znodes, if the server can."""
-        features = await self._client.features.get()
-        if features.all_children_number and self._client.connected:
+    async def prepare(self, server_root: str, max_wait_s: float | None) -> None:
+        """Count the znodes, if the server can, and has finished other counts within `max_wait_s`."""
+        if not (await self._client.features.get()).all_children_number:
+            return
+        async with turn_to_count(self._client.connection.address, server_root, max_wait_s) as has_turn:
+            if not has_turn or not self._client.connected:
+                return
             try:
                 reply = self._client.ask(GetAllChildrenNumber(server_root))
                 self._total_count = 1 + await wait_for_reply(self._client.connection, reply)

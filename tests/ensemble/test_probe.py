@@ -518,6 +518,16 @@ def test_refused_commands_are_retried_with_growing_delay() -> None:
     assert refused.may_ask((Transport.WORD, Command.CONF))
 
 
+def test_too_many_metrics_are_rarely_asked_for_but_srvr_always() -> None:
+    now = [0.0]
+    refused = RefusedCommands(lambda: now[0])
+    for command in (Command.MNTR, Command.SRVR):
+        refused.add((Transport.WORD, command), CommandError(FailureReason.TOO_LARGE, "too large"))
+    assert refused.may_ask((Transport.WORD, Command.SRVR))
+    now[0] += RETRY_DELAYS_S[-1] * 0.8
+    assert not refused.may_ask((Transport.WORD, Command.MNTR))
+
+
 class AdminOnly(ProbeClient):
     """A server that only answers through AdminServer, or not at all if it's `away`; to `monitor` never if `slow`."""
 
@@ -559,6 +569,26 @@ async def test_a_servers_id_is_read_though_its_metrics_take_too_long(monkeypatch
     await probed.run_full_probe(SERVES, 0.05)
     await probed.read_config(patience_s())
     assert probed.server_config.number == 7
+
+
+async def test_slow_dirs_is_not_repeated_with_each_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = []
+
+    class SlowDisk(AdminOnly):
+        async def ask_admin_server(self, target: CommandTarget, command: Command) -> Any:
+            asked.append(command)
+            if command is Command.DIRS:
+                await asyncio.Future()
+            return await super().ask_admin_server(target, command)
+
+    probed = probe_by(SlowDisk(), monkeypatch, [0.0])
+    for force in (False, False, True):
+        await probed.read_config(0.001, force=force)
+    assert asked.count(Command.DIRS) == 1
+
+    probed.forget_settings()
+    await probed.read_config(0.001)
+    assert asked.count(Command.DIRS) == 2
 
 
 async def test_rounds_begin_together_at_ticks_and_never_early(monkeypatch: pytest.MonkeyPatch) -> None:

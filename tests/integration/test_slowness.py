@@ -14,6 +14,7 @@ from tests.support.servers.server_settings import ServerSettings, admin_url
 from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.features.slowness.senders import find_senders
 from zkdash.zookeeper.admin import CommandTarget
+from zkdash.zookeeper.admin.pacing import CommandPacer
 
 pytestmark = pytest.mark.zookeeper
 MakeProcess = Callable[..., ZkDashProcess]
@@ -52,7 +53,7 @@ async def test_client_at_a_local_address_is_named_by_its_session_and_znodes(own_
         client.create("/worker-3", ephemeral=True)
         name = f"session {client.client_id[0] & 0xFFFF_FFFF_FFFF_FFFF:#x}"
         read_again()
-        senders = await find_senders([target], 0.3)
+        senders = await find_senders([target], 0.3, CommandPacer())
 
     assert senders.busiest_by_server[own_server.address].name == name
     assert senders.ephemerals_by_client == {name: ("/worker-3",)}

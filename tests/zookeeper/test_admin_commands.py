@@ -203,6 +203,7 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
         watch = Stopwatch()
         said = refusal_of(await ask(target(server.port), Command.DUMP))
         assert said.kind is trouble
+        assert said.is_cut_off is (talk in (half, flood))
         assert_faster(watch.seconds, 5)
 
 
@@ -210,7 +211,15 @@ async def test_http_responses_of_100_mb_are_rejected() -> None:
     async with scripted_server(http_flood) as admin, scripted_server(word(REFUSED_WORD)) as server:
         said = refusal_of(await ask(target(server.port, admin.port), Command.DUMP))
         assert f"exceeds {commands.MAX_ANSWER_BYTES >> 20} MiB" in said.reason
+        assert (said.kind, said.settings) == (FailureReason.TOO_LARGE, ()), "the whitelist isn't at fault"
+        assert said.received_bytes > commands.MAX_ANSWER_BYTES // 2
     assert four_letter.MAX_ANSWER_BYTES == 32 << 20
+
+
+async def test_what_admin_server_has_sent_in_vain_is_counted() -> None:
+    async with scripted_server(word(DUMP)) as server, scripted_server(http(bytes(5000))) as admin:
+        said = answer_of(await ask(target(server.port, admin.port), Command.DUMP))
+    assert said.received_bytes == 5000 + len(DUMP)
 
 
 def test_settings_are_merged_with_the_words_of_the_list_in_one() -> None:

@@ -121,6 +121,8 @@ class Probe:
         """Why the port doesn't seem to be ZooKeeper's, if no ZooKeeper server has answered there yet; "" if unknown."""
         self._cheap_probe_started_at = 0.0
         self._config_read_at = _LONG_AGO
+        self._config_timeout_count = 0
+        self._config_pause_ends_at = _LONG_AGO
         self._is_admin_url_verified = not self.target.guessed  # a configured URL is trusted
         self._does_admin_answer = False
         self._last_srvr_at = _LONG_AGO
@@ -420,9 +422,9 @@ class Probe:
     async def read_config(self, timeout_s: float, *, force: bool = False) -> None:
         """Read rarely changing information, if it's due or `force`. Raises nothing."""
         is_due = force or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S
-        if not is_due or not self._was_serving_last_time:
+        if not is_due or not self._was_serving_last_time or time.monotonic() < self._config_pause_ends_at:
             return
-        with contextlib.suppress(TimeoutError, CommandError):  # the next full round tries again
+        try:
             async with asyncio.timeout(timeout_s):
                 expiry = await self._client.fetch_certificate_expiry(self.target)
                 self.server_config = replace(self.server_config, certificate_expiry=expiry)
@@ -431,10 +433,19 @@ class Probe:
                 jitter_s = random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - no secret
                 self._config_read_at = time.monotonic() + jitter_s
                 await self._read_config_from_client_port()
+        except TimeoutError:
+            # The server goes on working: for `dirs`, it walks through all its files.
+            delay_s = RETRY_DELAYS_S[min(self._config_timeout_count, len(RETRY_DELAYS_S) - 1)]
+            self._config_pause_ends_at = time.monotonic() + delay_s
+            self._config_timeout_count += 1
+        except CommandError:
+            pass  # the next full round tries again
+        else:
+            self._config_timeout_count = 0
 
     async def _read_config_from_admin_server(self, *, certificate_expiry: int | None) -> None:
         # An AdminServer that is too slow for all metrics may still answer these smaller commands.
-        is_admin_server_usable = self._may_send(ADMIN_MONITOR) or self._refused_commands.was_late(ADMIN_MONITOR)
+        is_admin_server_usable = self._has_admin_server() or self._refused_commands.was_late(ADMIN_MONITOR)
         if not is_admin_server_usable:
             # An old size must not pass for today's.
             self.server_config = replace(self.server_config, disk_bytes=None)
@@ -455,7 +466,7 @@ class Probe:
 
     async def ask_whether_leader(self, timeout_s: float) -> bool | None:
         """Return whether the server is the leader, according to its AdminServer (None: unknown). Raises nothing."""
-        is_admin_server_usable = self._may_send(ADMIN_MONITOR) and self._is_admin_url_verified
+        is_admin_server_usable = self._has_admin_server() and self._is_admin_url_verified
         if not is_admin_server_usable:
             return None
         try:
@@ -474,6 +485,9 @@ class Probe:
         if transport is Transport.ADMIN and not self.target.admin:
             return False
         return self._refused_commands.may_ask(request)
+
+    def _has_admin_server(self) -> bool:
+        return self._may_send(ADMIN_MONITOR) or self._refused_commands.was_too_large(ADMIN_MONITOR)
 
     async def _fetch_stats(self, request: StatsRequest, admin_timeout_s: float) -> ServerStats:
         transport, command = request
@@ -536,6 +550,8 @@ class Probe:
         # The server may have restarted with other settings, such as another whitelist.
         self._refused_commands.forget_all_but_srvr()
         self._config_read_at = _LONG_AGO  # so that it's due
+        self._config_timeout_count = 0
+        self._config_pause_ends_at = _LONG_AGO
 
     def _forget_settings_if_packet_count_dropped(self, stats: ServerStats) -> None:
         # A lower count suggests a restart between two probes, also of a server that doesn't report its uptime.
@@ -719,6 +735,8 @@ class _Refusal:
 
 
 def _choose_retry_delay_s(failure: CommandError, retry_count: int) -> float:
+    if failure.kind is FailureReason.TOO_LARGE:
+        return RETRY_DELAYS_S[-1]  # the metrics only get fewer with a restart, which ends the delay
     if failure.kind in DELIBERATE_REFUSALS or retry_count >= len(RETRY_DELAYS_S):
         return RETRY_DELAYS_S[-1]
     return RETRY_DELAYS_S[retry_count]
@@ -741,9 +759,15 @@ class RefusedCommands:
         refusal = self._refusal_by_request.get(request)
         return refusal is not None and isinstance(refusal.failure, LateAnswer)
 
+    def was_too_large(self, request: StatsRequest) -> bool:
+        refusal = self._refusal_by_request.get(request)
+        return refusal is not None and refusal.failure.kind is FailureReason.TOO_LARGE
+
     def add(self, request: StatsRequest, failure: CommandError) -> None:
         """Remember a failed command if it would probably fail again."""
-        if failure.kind not in LASTING_FAILURES:
+        _, command = request
+        has_too_many_metrics = command is Command.MNTR and failure.kind is FailureReason.TOO_LARGE
+        if failure.kind not in LASTING_FAILURES and not has_too_many_metrics:
             return
         if request == WORD_SRVR and failure.kind is FailureReason.HUNG_UP:
             return  # a server that hangs up on srvr may answer again at any time

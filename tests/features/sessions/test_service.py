@@ -40,6 +40,7 @@ from zkdash.zookeeper.admin import (
     Members,
     to_command_failure,
 )
+from zkdash.zookeeper.admin.pacing import CommandPacer
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
 
 
@@ -595,6 +596,36 @@ async def test_one_failed_answer_delays_nothing(store: Store, monkeypatch: pytes
             await leader.run()
             assert leader.followed.coverage.visibility.checked_since == T0 + 5000
         assert leader.asked.count(Command.DUMP) == 3
+        assert leader.followed.tracker._leader_resumed_at == 0, "the leader wasn't taken for frozen"
+
+
+@ONE_ENGINE
+@pytest.mark.parametrize(
+    ("kind", "problem"), [(FailureReason.TOO_LARGE, "is too large"), (FailureReason.SILENT, "takes too long")]
+)
+async def test_pause_after_a_cut_off_dump_is_not_checked_but_counted_once(
+    store: Store, monkeypatch: pytest.MonkeyPatch, kind: FailureReason, problem: str
+) -> None:
+    cut_off = to_command_failure(TARGET, Command.DUMP, [CommandError(kind, ""), NOT_ALLOWED], 30_000_000)
+    async with following(store, is_listed=False) as ensemble:
+        leader = Leader(ensemble, monkeypatch)
+        leader.followed.pacer = CommandPacer(lambda: ensemble.clock.now() / 1000)
+        leader.reply = list_one_client
+        await leader.run()
+
+        leader.reply = lambda command: cut_off if command is Command.DUMP else list_one_client(command)
+        for _ in range(6):
+            await leader.run(15, expired=4 if Command.DUMP in leader.asked[2:] else 0)
+        sight = leader.followed.coverage.visibility
+        assert leader.asked.count(Command.DUMP) == 2
+        assert (sight.checked_since, sight.losses_check.missing_words) == (None, ())
+        assert sight.losses_check.reason == f"the response to dump from zk1:2181 {problem}"
+        assert sight.addresses_check.reason == ""
+
+        leader.reply = list_one_client
+        await leader.run(30, expired=4)
+        assert leader.followed.coverage.visibility.checked_since == ensemble.clock.now()
+        assert [loss["number"] for loss in await ensemble.losses()] == [4]
         assert leader.followed.tracker._leader_resumed_at == 0, "the leader wasn't taken for frozen"
 
 

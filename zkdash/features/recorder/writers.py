@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from zkdash.features.recorder.changes import Operation
@@ -15,9 +15,10 @@ from zkdash.znodes.holders import MissingAnswer, ServerQueries, find_missing_ans
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.admin import Command, CommandAnswer
+from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, Members
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES
+from zkdash.zookeeper.admin.pacing import CommandPacer
 from zkdash.zookeeper.container import ClusterContainer
 
 PAUSE_FACTOR = 10.0
@@ -42,6 +43,7 @@ class WriterLookup:
         self._reader = ClusterReader(container, EVERYTHING, None)
         self._server_queries = ServerQueries(ttl_s=0.0)  # answers from before the change are useless
         self._next_poll_at = 0.0
+        self._pacer = CommandPacer()
         self._writers_at_last_poll: list[ClientConnection] = []
         """Connections whose last request was a write."""
         self._address_by_session: dict[int, str] = {}
@@ -79,7 +81,7 @@ class WriterLookup:
             return []  # the servers were asked a moment ago
 
         members = await self._server_queries.members(self._reader)
-        answers = await self._server_queries.ask_all(self._reader, members, Command.CONS)
+        answers = await self._ask_servers_unless_pausing(members)
         self.missing_answers = find_missing_answers(members, answers)
 
         ended = time.monotonic()
@@ -94,6 +96,21 @@ class WriterLookup:
         if connections:
             self._remember_addresses(connections)
         return connections
+
+    async def _ask_servers_unless_pausing(self, members: Members) -> list[CommandAnswer | CommandFailure]:
+        due_targets = []
+        skipped = []
+        for target in members.targets:
+            if failure := self._pacer.find_reason_to_wait(target.name, Command.CONS):
+                skipped.append(failure)
+            else:
+                due_targets.append(target)
+
+        due_members = replace(members, targets=tuple(due_targets))
+        replies = await self._server_queries.ask_all(self._reader, due_members, Command.CONS)
+        for reply in replies:
+            self._pacer.note_reply(reply)
+        return [*replies, *skipped]
 
     def _remember_addresses(self, connections: Iterable[ClientConnection]) -> None:
         self._earlier_address_by_session = self._address_by_session

@@ -217,6 +217,10 @@ class Coverage:
             return passed_check.needs_word(command.word, refusing_servers)
         if failures:
             failing_servers = listed([failure.server for failure in failures])
+            if all(failure.kind is FailureReason.TOO_LARGE for failure in failures):
+                return passed_check.not_checked(f"the response to {command.word} from {failing_servers} is too large")
+            if all(failure.is_cut_off for failure in failures):
+                return passed_check.not_checked(f"the response to {command.word} from {failing_servers} takes too long")
             return passed_check.not_checked(f"no usable response to {command.word} from {failing_servers}")
         if command not in self._ever_answered_commands:
             return passed_check.not_checked(NOT_ASKED_YET)

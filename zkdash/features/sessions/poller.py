@@ -16,6 +16,7 @@ from zkdash.features.sessions.tracked_ensemble import MAX_POLL_INTERVAL_S, Track
 from zkdash.features.sessions.tracker import NO_LEADER, SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason
 from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES, ask
+from zkdash.zookeeper.admin.pacing import CommandPacer, choose_pause_s
 from zkdash.zookeeper.admin.sessions import EXPIRED
 from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.protocol import UNSIGNED_64
@@ -26,8 +27,6 @@ MIN_POLL_INTERVAL_S = 0.5
 """The servers are asked four times in the shortest session timeout, between this and MAX_POLL_INTERVAL_S."""
 NEW_SESSION_DELAY_S = 0.2
 """How soon a server is asked who has opened a new session, because many only live for a moment."""
-MAX_BYTES_PER_SECOND = 300_000
-"""How much the servers may list, which takes them less than 1 % of a core. So large dumps come further apart."""
 PAUSE_BETWEEN_ENSEMBLES_S = 0.1
 """The minimum pause between the requests to two ensembles. With more than 50, each is asked less often."""
 REQUESTS_PER_LOAD_BALANCER = 3
@@ -85,6 +84,17 @@ def _find_leader(samples: Mapping[str, Sample], answering_servers: Collection[st
     )
 
 
+async def _ask_unless_pausing(
+    pacer: CommandPacer, target: CommandTarget, command: Command
+) -> CommandAnswer | CommandFailure:
+    """Send a command. During a pause it counts as failing still, so that this time doesn't pass for checked."""
+    if failure := pacer.find_reason_to_wait(target.name, command):
+        return failure
+    reply = await ask(target, command)
+    pacer.note_reply(reply)
+    return reply
+
+
 class SessionPoller:
     """Polls the servers of all ensembles in turn, and passes their responses to each one's tracker and coverage."""
 
@@ -112,7 +122,7 @@ class SessionPoller:
                 opening_servers = map(ensemble.tracker.guess_opening_server, new_session_ids)
                 only_servers = ALL_SERVERS if is_full_poll else set(opening_servers)
                 received_bytes = await self._poll_servers(ensemble, only_servers)
-                pause_s = max(pause_s, received_bytes / MAX_BYTES_PER_SECOND)  # limits the load on the servers
+                pause_s = max(pause_s, choose_pause_s(received_bytes))  # limits the load on the servers
             except Exception:
                 L.exception("Session tracking failed.", struct_data={"cluster": ensemble.container.name})
             if is_full_poll:
@@ -140,6 +150,7 @@ class SessionPoller:
         ensemble.update_server_settings(status)
 
         samples = status.samples
+        ensemble.pacer.note_answering_servers({server for server, sample in samples.items() if sample.ok})
         if not any(sample.ok for sample in samples.values()):
             ensemble.tracker.note_no_leader(are_others_serving=False, at=self._now_ms())
             ensemble.coverage.note_servers((), leader=NO_LEADER, now=self._now_ms())
@@ -163,7 +174,7 @@ class SessionPoller:
         if is_full_poll and leader == NO_LEADER:
             ensemble.tracker.note_no_leader(are_others_serving=True, at=asked_at)
         if leader != NO_LEADER:
-            will_pause = received_bytes / MAX_BYTES_PER_SECOND > MAX_POLL_INTERVAL_S
+            will_pause = choose_pause_s(received_bytes) > MAX_POLL_INTERVAL_S
             await self._account_for_expiries(ensemble, answering_targets[leader], asked_at, will_pause=will_pause)
         return received_bytes
 
@@ -207,10 +218,12 @@ class SessionPoller:
             ensemble.coverage, samples, answering_targets, servers_to_list=servers_to_list, leader=leader, now=asked_at
         )
         # All at once, because a server may be frozen.
-        replies = await asyncio.gather(*(ask(target, command) for target, command in requests))
+        replies = await asyncio.gather(
+            *(_ask_unless_pausing(ensemble.pacer, target, command) for target, command in requests)
+        )
 
         answers = [reply for reply in replies if isinstance(reply, CommandAnswer)]
-        received_bytes = sum(len(answer.body) for answer in answers)
+        received_bytes = sum(answer.received_bytes for answer in answers)  # a failure only delays its own command
         if received_bytes > MAX_PARSED_ON_LOOP_BYTES:
             await asyncio.to_thread(ensemble.tracker.add_answers, answers, asked_at)
         else:
@@ -247,7 +260,7 @@ class SessionPoller:
         if ensemble.coverage.needs_expiry_counter(asked_at):
             ensemble.tracker.forget_expiry_times()  # or the next answer would show the counted losses again
 
-        has_leader_replied = failure.refuses_word or failure.kind is FailureReason.NONSENSE
+        has_leader_replied = failure.refuses_word or failure.is_cut_off or failure.kind is FailureReason.NONSENSE
         if has_leader_replied:
             return  # so it isn't frozen
 
@@ -272,6 +285,6 @@ class SessionPoller:
             await self._ask_for_expiry_counter(ensemble, leader, asked_at)
 
     async def _ask_for_expiry_counter(self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int) -> None:
-        answer = await ask(leader, Command.MNTR)
+        answer = await _ask_unless_pausing(ensemble.pacer, leader, Command.MNTR)
         if isinstance(answer, CommandAnswer):
             ensemble.tracker.add_answers([answer], asked_at)

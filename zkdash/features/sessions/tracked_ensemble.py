@@ -18,6 +18,7 @@ from zkdash.features.sessions.revision import LossRowsById, Revision
 from zkdash.features.sessions.session import PINGS_PER_TIMEOUT
 from zkdash.features.sessions.tracker import DumpGap, SessionTracker
 from zkdash.zookeeper.admin import CommandAnswer, CommandFailure
+from zkdash.zookeeper.admin.pacing import CommandPacer
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -55,6 +56,7 @@ class TrackedEnsemble:
     tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     # Polling the servers
+    pacer: CommandPacer = field(default_factory=CommandPacer)
     has_new_transactions: asyncio.Event = field(default_factory=asyncio.Event)
     new_session_ids: set[int] = field(default_factory=set)
     """Sessions that were just opened, whose clients aren't known yet."""

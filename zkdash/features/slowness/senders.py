@@ -11,6 +11,7 @@ from zkdash.ensemble.clients import get_client_address
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_all_ephemerals, parse_connections
 from zkdash.zookeeper.admin.commands import ask
+from zkdash.zookeeper.admin.pacing import CommandPacer
 
 LOCAL_PROXY_ADDRESSES = frozenset({"127.0.0.1", "127.0.0.6", "::1", "::6", "0:0:0:0:0:0:0:1", "0:0:0:0:0:0:0:6"})
 """Behind a sidecar, all clients have one of these addresses. Istio's ends with 6."""
@@ -44,11 +45,13 @@ class Senders:
     ephemerals_by_client: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
-async def find_senders(targets: Sequence[CommandTarget], duration_s: float) -> Senders:
-    """Watch the connections of these servers for some seconds. Servers that don't answer are left out."""
-    earlier_by_server = await _list_connections(targets)
+async def find_senders(targets: Sequence[CommandTarget], duration_s: float, pacer: CommandPacer) -> Senders:
+    """Watch the connections of these servers for some seconds, except those that don't answer or need a pause."""
+    due_targets = [target for target in targets if not pacer.find_reason_to_wait(target.name, Command.CONS)]
+    earlier_by_server = await _list_connections(due_targets, pacer)
     await asyncio.sleep(duration_s)
-    later_by_server = await _list_connections(targets)
+    listed_targets = [target for target in due_targets if target.name in earlier_by_server]
+    later_by_server = await _list_connections(listed_targets, pacer)
 
     busiest_by_server = {}
     for server in earlier_by_server.keys() & later_by_server.keys():
@@ -68,21 +71,27 @@ async def find_senders(targets: Sequence[CommandTarget], duration_s: float) -> S
     if senders_with_session:
         answering_targets = [target for target in targets if target.name in later_by_server]
         any_target = answering_targets[0]  # each server knows the ephemeral znodes of all sessions
-        ephemerals_by_client = await _fetch_ephemerals_by_client(any_target, senders_with_session)
+        ephemerals_by_client = await _fetch_ephemerals_by_client(any_target, senders_with_session, pacer)
     return Senders(busiest_by_server, reconnecting_sender, ephemerals_by_client)
 
 
-async def _list_connections(targets: Sequence[CommandTarget]) -> dict[str, ConnectionList]:
+async def _list_connections(targets: Sequence[CommandTarget], pacer: CommandPacer) -> dict[str, ConnectionList]:
     listing_by_server = {}
     for answer in await asyncio.gather(*(ask(target, Command.CONS) for target in targets)):
+        pacer.note_reply(answer)
         if isinstance(answer, CommandAnswer):
             connections = await asyncio.to_thread(parse_connections, answer)
             listing_by_server[answer.server] = ConnectionList(answer.at, connections)
     return listing_by_server
 
 
-async def _fetch_ephemerals_by_client(target: CommandTarget, senders: Iterable[Sender]) -> dict[str, tuple[str, ...]]:
+async def _fetch_ephemerals_by_client(
+    target: CommandTarget, senders: Iterable[Sender], pacer: CommandPacer
+) -> dict[str, tuple[str, ...]]:
+    if pacer.find_reason_to_wait(target.name, Command.DUMP):
+        return {}
     answer = await ask(target, Command.DUMP)
+    pacer.note_reply(answer)
     if not isinstance(answer, CommandAnswer):
         return {}
     client_by_session = {sender.session_id: sender.name for sender in senders}

@@ -42,6 +42,7 @@ from zkdash.history import HistoryService
 from zkdash.rules.rule import Explanations
 from zkdash.store.errors import StoreUnavailable
 from zkdash.zookeeper.admin import PathLoad
+from zkdash.zookeeper.admin.pacing import CommandPacer
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -186,6 +187,7 @@ class SlownessService(Service):
         # Samples from before and after the clock was set can't be compared.
         self._clock_watch = ClockWatch(lambda _moved_ms: self._observations_by_cluster.clear())
         self._senders_cache = TimedCache[Senders]()
+        self._pacer = CommandPacer()
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
@@ -412,7 +414,7 @@ class SlownessService(Service):
         if container is None or container.members is None:
             return Senders()
         targets = [target for target in container.members.targets if target.name in servers]
-        return await find_senders(targets, CLIENT_COUNT_DURATION_S)
+        return await find_senders(targets, CLIENT_COUNT_DURATION_S, self._pacer)
 
 
 def _find_busy_servers_without_history(current_by_server: Activities, usual_by_server: Activities) -> list[str]:

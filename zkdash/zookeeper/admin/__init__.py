@@ -1,7 +1,8 @@
 """Admin commands: which ones zkdash may send, their answers, and the reasons for failures. Pure.
 
-`commands.py` sends them to AdminServer or as four-letter words. `stats.py` parses a server's status and metrics,
-`answers.py` its lists of connections, ephemeral znodes and watches, and `sessions.py` what it says about sessions.
+`commands.py` sends them to AdminServer or as four-letter words, and `pacing.py` decides how often.
+`stats.py` parses a server's status and metrics, `answers.py` its lists of connections, ephemeral znodes and watches,
+and `sessions.py` what it says about sessions.
 Nothing here uses Python's `re`, which can take minutes for a few kB while no other thread runs.
 """
 
@@ -105,6 +106,12 @@ class CommandAnswer:
     transport: Transport
     body: bytes = field(repr=False)
     at: int
+    discarded_bytes: int = 0
+    """What had arrived from AdminServer before zkdash gave up on it and sent the four-letter word."""
+
+    @property
+    def received_bytes(self) -> int:
+        return len(self.body) + self.discarded_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +131,20 @@ class CommandFailure:
     """Whether the server answered that the word isn't allowed, whatever became of the request to its AdminServer."""
     is_probe_timeout: bool = False
     is_tls_failure: bool = False
+    received_bytes: int = 0
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether the server was working on its response, but that was too large or took too long."""
+        is_running = self.received_bytes > 0 or self.refuses_word  # a frozen server times out, too
+        return self.kind is FailureReason.TOO_LARGE or (self.kind is FailureReason.SILENT and is_running)
+
+
+@dataclass(slots=True)
+class ByteCounter:
+    """Counts what arrives of a response, so that it's known even if the request fails or is cancelled."""
+
+    received_bytes: int = 0
 
 
 class PathLoad(NamedTuple):
@@ -138,8 +159,13 @@ class PathLoad(NamedTuple):
     written_bytes: float = 0.0
 
 
-def to_command_failure(target: CommandTarget, command: Command, failures: Sequence[CommandError]) -> CommandFailure:
-    """Combine the errors of all transports into one failure, which has the type of the last error or a timeout."""
+def to_command_failure(
+    target: CommandTarget, command: Command, failures: Sequence[CommandError], received_bytes: int = 0
+) -> CommandFailure:
+    """Combine the errors of all transports into one failure.
+
+    It has the type of the last error, unless another transport works and its response was only too late or too large.
+    """
     kinds = {failure.kind for failure in failures}
     kind = failures[-1].kind if failures else FailureReason.NO_ADMIN_SERVER
     reasons = [failure.reason for failure in reversed(failures)] or ["no AdminServer is configured"]
@@ -150,6 +176,8 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
         reasons = reasons[:1]  # that of the last transport says it all
     elif has_timed_out:
         kind = FailureReason.SILENT  # it may answer the next time, even if the other transport is turned off
+    elif FailureReason.TOO_LARGE in kinds:
+        kind = FailureReason.TOO_LARGE
     else:
         if FailureReason.NOT_ALLOWED in kinds:
             helpful_settings.append(advise_on_whitelist([command.word]))
@@ -167,6 +195,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
         refuses_word=FailureReason.NOT_ALLOWED in kinds,
         is_probe_timeout=isinstance(last_failure, ProbeTimeout),
         is_tls_failure=isinstance(last_failure, TlsFailed),
+        received_bytes=received_bytes,
     )
 
 
@@ -206,7 +235,7 @@ class FailureReason(enum.StrEnum):
     (maxClientCnxns), or by a relay or load balancer in front of a server that is down.
     """
     NOT_ASKED = "not asked"
-    """zkdash couldn't open a connection because of a problem on its own machine. The server may be healthy."""
+    """zkdash is pausing, or a problem on its own machine kept it from connecting. The server may be healthy."""
     TOO_LARGE = "too large"
     NONSENSE = "nonsense"
 

@@ -17,13 +17,14 @@ import orjson
 from yarl import URL
 
 from zkdash.common import describe_local_shortage
-from zkdash.common.bodies import BodyTooLarge, read_body
+from zkdash.common.bodies import BodyTooLarge, stream_body
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
 from zkdash.common.tls import get_https_context
 from zkdash.zookeeper.addresses import resolve
 from zkdash.zookeeper.admin import (
     EXPENSIVE_COMMANDS,
+    ByteCounter,
     Command,
     CommandAnswer,
     CommandError,
@@ -63,6 +64,7 @@ MAX_PARSED_ON_LOOP_BYTES = 64 * 1024
 async def ask(target: CommandTarget, command: Command) -> CommandAnswer | CommandFailure:
     """Send a command to a server. Return the answer or the failure within COMMAND_TIMEOUT_S. Raises nothing."""
     failures: list[CommandError] = []
+    counter = ByteCounter()
     senders = []
     if target.admin:
         senders.append((Transport.ADMIN, _ask_admin_server))
@@ -72,18 +74,19 @@ async def ask(target: CommandTarget, command: Command) -> CommandAnswer | Comman
     try:
         async with asyncio.timeout(COMMAND_TIMEOUT_S):
             for transport, send in senders:
+                discarded_bytes = counter.received_bytes
                 try:
-                    body = await send(target, command)
+                    body = await send(target, command, counter)
                 except CommandError as failure:
                     failures.append(failure)
                 else:
-                    return CommandAnswer(target.name, command, transport, body, now_ms())
+                    return CommandAnswer(target.name, command, transport, body, now_ms(), discarded_bytes)
     except TimeoutError:
         failures.append(CommandError(FailureReason.SILENT, f"timed out after {COMMAND_TIMEOUT_S:.0f} s"))
-    return to_command_failure(target, command, failures)
+    return to_command_failure(target, command, failures, counter.received_bytes)
 
 
-async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
+async def _ask_admin_server(target: CommandTarget, command: Command, counter: ByteCounter) -> bytes:
     client = ProbeClient()
     try:
         async with asyncio.timeout(ADMIN_SERVER_TIMEOUT_S if command.word else COMMAND_TIMEOUT_S):
@@ -91,7 +94,7 @@ async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
                 port = await client.fetch_client_port_from_admin(target)
                 if port != target.port:
                     raise make_foreign_admin_error(target, port)
-            body, _ = await client.fetch_admin_body_and_json(target, command, MAX_ANSWER_BYTES)
+            body, _ = await client.fetch_admin_body_and_json(target, command, counter)
             return body
     except TimeoutError:
         raise CommandError(FailureReason.SILENT, f"its AdminServer at {target.admin} timed out") from None
@@ -108,8 +111,10 @@ def make_foreign_admin_error(target: CommandTarget, port: int | None) -> Command
     )
 
 
-async def _ask_client_port(target: CommandTarget, command: Command) -> bytes:
-    return await four_letter.ask(target.ip, target.port, command.word, tls=target.tls, host=target.host)
+async def _ask_client_port(target: CommandTarget, command: Command, counter: ByteCounter) -> bytes:
+    return await four_letter.ask(
+        target.ip, target.port, command.word, tls=target.tls, host=target.host, counter=counter
+    )
 
 
 class ProbeClient:
@@ -159,7 +164,7 @@ class ProbeClient:
     async def ask_admin_server(self, target: CommandTarget, command: Command) -> dict[str, Any]:
         """Send a command to the AdminServer and return its answer. Raises CommandError; there is no timeout."""
         _refuse_expensive_command(command)
-        _, answer_json = await self.fetch_admin_body_and_json(target, command)
+        _, answer_json = await self.fetch_admin_body_and_json(target, command, ByteCounter())
         return answer_json
 
     async def fetch_client_port_from_admin(self, target: CommandTarget) -> int | None:
@@ -171,7 +176,7 @@ class ProbeClient:
         return port if isinstance(port, int) else None
 
     async def fetch_admin_body_and_json(
-        self, target: CommandTarget, command: Command, max_bytes: int = MAX_ANSWER_BYTES
+        self, target: CommandTarget, command: Command, counter: ByteCounter
     ) -> tuple[bytes, dict[str, Any]]:
         """Like `ask_admin_server`, but return both the raw and the parsed answer."""
         if self._session is None:
@@ -194,7 +199,7 @@ class ProbeClient:
             tls: ssl.SSLContext | bool = True  # unused with http
             if url.scheme == "https":
                 tls = await (self._get_tls_context(target.tls) if target.tls else get_https_context())
-            return await _fetch_admin_answer(self._session, url, ip, command.admin_name, max_bytes, tls)
+            return await _fetch_admin_answer(self._session, url, ip, command.admin_name, counter, tls)
 
     async def _get_tls_context(self, create_context: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
         # All servers of a cluster share one `create_context`.
@@ -238,7 +243,12 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
 
 
 async def _fetch_admin_answer(
-    session: aiohttp.ClientSession, url: URL, ip: str, command_name: str, max_bytes: int, tls: ssl.SSLContext | bool
+    session: aiohttp.ClientSession,
+    url: URL,
+    ip: str,
+    command_name: str,
+    counter: ByteCounter,
+    tls: ssl.SSLContext | bool,
 ) -> tuple[bytes, dict[str, Any]]:
     """Send an HTTP request to an AdminServer. Return both the raw and the parsed answer."""
     host = f"[{url.host}]" if ":" in (url.host or "") else url.host
@@ -251,11 +261,15 @@ async def _fetch_admin_answer(
         server_hostname=server_hostname,
         ssl=tls,
     ) as reply:
+        pieces = []
         try:
-            body = await read_body(reply, max_bytes)
+            async for piece in stream_body(reply, MAX_ANSWER_BYTES):
+                pieces.append(piece)
+                counter.received_bytes += len(piece)
         except BodyTooLarge:
-            raise make_too_large_error(max_bytes) from None
+            raise make_too_large_error(MAX_ANSWER_BYTES) from None
 
+    body = b"".join(pieces)
     if len(body) > MAX_PARSED_ON_LOOP_BYTES:
         return await asyncio.to_thread(_parse_admin_answer, url, reply.status, body)
     return _parse_admin_answer(url, reply.status, body)

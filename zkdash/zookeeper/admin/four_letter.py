@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 
 from zkdash.zookeeper.admin import (
+    ByteCounter,
     CommandError,
     FailureReason,
     TlsFailed,
@@ -44,7 +45,14 @@ RAW_SOCKET_CHUNK_BYTES = 64 * 1024
 
 
 async def ask(
-    ip: str, port: int, word: str, *, tls: Callable[[], ssl.SSLContext] | None, host: str, limit: int = MAX_ANSWER_BYTES
+    ip: str,
+    port: int,
+    word: str,
+    *,
+    tls: Callable[[], ssl.SSLContext] | None,
+    host: str,
+    limit: int = MAX_ANSWER_BYTES,
+    counter: ByteCounter | None = None,
 ) -> bytes:
     """Send a four-letter word and return the raw answer. Raises CommandError. There is no timeout."""
     try:
@@ -52,7 +60,7 @@ async def ask(
         reader, writer = await asyncio.open_connection(ip, port, ssl=context, server_hostname=host if context else None)
         try:
             writer.write(word.encode())
-            body = await _read_to_end(reader, limit)
+            body = await _read_to_end(reader, limit, counter or ByteCounter())
         finally:
             writer.transport.abort()
     except ssl.SSLError as error:
@@ -62,11 +70,12 @@ async def ask(
     return validate_answer(word, body)
 
 
-async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
+async def _read_to_end(reader: asyncio.StreamReader, limit: int, counter: ByteCounter) -> bytes:
     body = bytearray()
     try:
         while chunk := await reader.read(CHUNK_BYTES):
             body += chunk
+            counter.received_bytes += len(chunk)
             if len(body) > limit:
                 raise make_too_large_error(limit)
     except ConnectionResetError:

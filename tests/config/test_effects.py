@@ -12,6 +12,7 @@ from tests.support.builders.effects import Effect
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe
 from zkdash.config.masking import DEFAULT_FIELDS
+from zkdash.znodes.masking.rules import compile_rules
 
 CLUSTERS = "[zookeeper:prod]\nservers = zk1\n[zookeeper:dev]\nservers = zk2\n"
 PROXY = "[access] | sign_in = proxy | proxy_addresses = 127.0.0.1"
@@ -49,6 +50,17 @@ def load(tmp_path):
         (f"{USUAL}, !db.auth, !psk", ["auth"], ["db.auth", "psk"]),
         (USUAL.replace(" *token,", ""), ["password"], ["page_token"]),
         ("!*", [], ["password"]),
+        (
+            "cardNumber",
+            ["cardNumber", "cardnumber", "card_number", "CARD-NUMBER", "shop.card_number"],
+            ["card", "number"],
+        ),
+        ("card-number, tax.id", ["card-number", "cardNumber", "tax.id", "taxId"], ["id"]),
+        ("[cC]ardPIN*, x[a-c]y", ["cardPIN", "card_pin_2", "xby"], ["x_y"]),
+        ("*cardNumber, !giftCardNumber", ["my_card_number"], ["giftCardNumber", "gift_card_number"]),
+        (f"{USUAL}, lastName", ["lastName", "last_name"], ["first_name"]),
+        ("card_number, taxId, !cardNumber", ["card_number"], ["cardNumber"]),
+        ("taxId, !partitionToken", ["partition_token"], ["partitionToken"]),
     ],
     ids=lambda value: value[-24:] if isinstance(value, str) else "",
 )
@@ -78,6 +90,15 @@ def test_masked_path_includes_its_subtree(load, paths, masked, readable):
 )
 def test_snapshots_of_released_versions_still_recognise_their_masking(load, line, hash_in_1_6):
     assert hash_masking_rules(load(f"[masking] | {line}").config.masking).startswith(hash_in_1_6)
+
+
+def test_further_spellings_end_no_snapshot(load):
+    assert hash_masking_rules(load("[masking] | fields = cardNumber").config.masking).startswith("e74d22db6445")
+
+
+def test_own_field_hides_values_that_a_usual_one_would_show(load):
+    rules = compile_rules(load("[masking] | fields = backupTokens").config.masking)
+    assert rules.find_rule_of_name("backup_tokens").hides("123456")
 
 
 @pytest.mark.parametrize(

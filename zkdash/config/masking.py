@@ -70,13 +70,14 @@ MASKING_LIST_TYPES: dict[str, ListType] = {
         _parse_masked_path, _begins_masked_path, released.split_masked_paths_like_v1_1, are_patterns=True
     ),
 }
+_FIELDS_AS_WRITTEN = NameList(lambda item: item.text, released.split_fields_like_v1_1)
 
 
 @lru_cache(maxsize=8)  # the long default is the same in every configuration
-def _parse_fields(text: str) -> tuple[str, ...]:
+def _parse_fields(text: str, list_type: ListType = MASKING_LIST_TYPES["fields"]) -> tuple[str, ...]:
     """Parse patterns of fields. One that keeps fields readable only counts if every reading has it."""
     fields = []
-    for line in read_lines(MASKING_LIST_TYPES["fields"], text):
+    for line in read_lines(list_type, text):
         for pattern in line.items_of_all_readings:
             is_exception = pattern.startswith("!")
             if not is_exception or all(pattern in reading for reading in line.possible_readings):
@@ -127,8 +128,8 @@ class MaskingConfig:
     fields: tuple[str, ...] = option("fields", ", ".join(DEFAULT_FIELDS), _parse_fields, form=Form.NAMES)
     """Fields whose values are hidden in JSON, YAML, XML, properties and other text: patterns with * and ?, separated by
     commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,
-    too. Fields that match a pattern after ! stay readable. Your list adds to this one, or replaces it if it has
-    *password*."""
+    too. Fields that match a pattern after ! stay readable: write it in snake_case to cover all spellings. Your list
+    adds to this one, or replaces it if it has *password*."""
     json_paths: tuple[str, ...] = option(
         "json_paths", "", partial(parse_restricting_list, MASKING_LIST_TYPES["json_paths"]), form=Form.NAMES
     )
@@ -145,6 +146,8 @@ class MaskingConfig:
     yes."""
     unlikely: LegacyItems = field(default=(), repr=False)
     """Not in the repr, by whose hash stored snapshots recognise their rules: a comment doesn't make them invalid."""
+    fields_as_written: tuple[str, ...] = field(default=(), repr=False)
+    """The configured `fields` with their capitals, which separate the words of camelCase. Not in the repr either."""
 
     @property
     def inherited_fields(self) -> tuple[str, ...]:
@@ -173,6 +176,8 @@ def read_masking(document: Document) -> MaskingConfig:
     """Read the masks, which cover whatever their lines can mean."""
     reader = SectionReader(document, "masking", options_of(MaskingConfig))
     config = MaskingConfig(**reader.fields(MaskingConfig))
+    if reader.is_valid and reader.has("fields"):
+        config = replace(config, fields_as_written=_parse_fields(reader.text("fields"), _FIELDS_AS_WRITTEN))
     masked_items_by_key = {
         key: read_deny_or_mask_list(reader, key, list_type, "masked") for key, list_type in MASKING_LIST_TYPES.items()
     }

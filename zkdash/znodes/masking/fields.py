@@ -15,6 +15,8 @@ from zkdash.znodes.masking.shapes import SECRETS, is_random
 CAMEL_CASE_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 SEPARATORS = re.compile(r"[-.\s/:_@#\[\]]+")
 _PART_SEPARATOR = re.compile(r"[./:]")
+_SEPARATORS_IN_PATTERN = re.compile(r"[-.\s/:_@#]+")
+_CHARACTER_SET = re.compile(r"(\[[^\]]*\])")
 SUFFIX = re.compile(
     r"(?:_?\d++|_(?:v\d++|prod(?:uction)?|live|stag(?:e|ing)|sandbox|qa|uat|test(?:ing)?|dev(?:elopment)?|local|ci"
     r"|ro|rw|read(?:_?only)?|write|admin|root|old|new|prev(?:ious)?|next|current|primary|secondary|main|backup|default))++\Z"
@@ -70,11 +72,13 @@ class FieldNames:
     """Finds the rule for the name of a field. Patterns after "!" match names that aren't secret.
 
     The `inherited` patterns apply to all other names. Their exceptions don't apply to `patterns`.
+    The `respelled` ones are a list of their own, which can only hide more.
     """
 
-    def __init__(self, patterns: Sequence[str], inherited: Sequence[str] = ()) -> None:
+    def __init__(self, patterns: Sequence[str], inherited: Sequence[str] = (), respelled: Sequence[str] = ()) -> None:
         self._patterns = frozenset(patterns)
         self._inherited = FieldNames(inherited) if inherited else None
+        self._respelled = FieldNames(respelled) if respelled else None
         self._secret_patterns = [pattern for pattern in patterns if not pattern.startswith("!")]
         ordinary_patterns = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
         self._secret_name = re.compile(
@@ -86,7 +90,11 @@ class FieldNames:
     def _find_rule_uncached(self, name: str) -> FieldRule | None:
         rule = self._find_own_rule(name)
         if rule is None and self._inherited is not None and not self._is_excepted(name):
-            return self._inherited.find_rule(name)
+            rule = self._inherited.find_rule(name)
+
+        other_rule = None if self._respelled is None else self._respelled.find_rule(name)
+        if other_rule is not None and (rule is None or other_rule.harmless_values is None):
+            return other_rule
         return rule
 
     def _is_excepted(self, name: str) -> bool:
@@ -144,6 +152,32 @@ def _list_spellings(name: str) -> list[str]:
     """Return the spellings that patterns are compared with: of the whole name, and of its last part."""
     last_part = _PART_SEPARATOR.split(name)[-1]
     return list(dict.fromkeys((name.lower(), _to_snake_case(name), _to_snake_case(last_part), last_part.lower())))
+
+
+def respell_in_snake_case(patterns: Sequence[str]) -> tuple[str, ...]:
+    """Return the patterns that are in camelCase or the like in snake_case, which matches all spellings of a name.
+
+    All exceptions follow them, in both spellings.
+    """
+    secret = []
+    exceptions = []
+    for pattern in patterns:
+        respelled = _pattern_to_snake_case(pattern)
+        if pattern.startswith("!"):
+            exceptions += [pattern.lower(), respelled]
+        elif respelled != pattern.lower():
+            secret.append(respelled)
+    return (*secret, *exceptions) if secret else ()
+
+
+def _pattern_to_snake_case(pattern: str) -> str:
+    parts = []
+    for part in _CHARACTER_SET.split(pattern):
+        if _CHARACTER_SET.fullmatch(part):
+            parts.append(part)
+        else:
+            parts.append(_SEPARATORS_IN_PATTERN.sub("_", CAMEL_CASE_BOUNDARY.sub("_", part)))
+    return "".join(parts).lower()
 
 
 def is_reference(value: str) -> bool:

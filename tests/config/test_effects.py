@@ -191,6 +191,11 @@ LOSSES = [
     (f"{KAFKA} | {DENIAL} | users = * | paths = /kafka/a", "add /a,", ["/a>/a, /a", "/kafka/a>`/kafka/a`"]),
     (f"{KAFKA} | [zookeeper:all] | servers = zk1 | [masking] | paths = /kafka/a", "in kafka", ["/a>/a, /a"]),
     (f"{GRANT} | users = * | paths = /, !/secrets", "! doesn't hide", [", !/secrets>"]),
+    (
+        f"{DENIAL} | groups = ext | clusters = prod | {VIEW}",
+        "anybody with its link sees prod,",
+        ["clusters = *>clusters = dev", "clusters = *>clusters = dev, prod", "groups = ext>users = *"],
+    ),
     (f"{VIEW} | paths = /a |   !/a/keys", "! doesn't hide", ["!/a/keys>`/!`"]),
     (f"{DENIAL} | groups = !ops", "no exceptions", ["!ops>sales", "!ops>`!ops`"]),
     (f"{GRANT} | users = * | groups = ops", "people outside ops", ["users = * | >", " | groups = ops>"]),
@@ -250,6 +255,8 @@ def test_severity_that_a_warning_offers_changes_nothing_for_the_route(load, on):
         f"{KAFKA} | [zookeeper:other] | servers = zk2 | [masking] | paths = /kafka/a",
         f"{KAFKA} | [masking] | paths = /kafkaesque",
         f"{DENIAL} | users = * | groups = ops | paths = /a",
+        f"{DENIAL} | users = eve | {VIEW}",
+        f"{DENIAL} | groups = ext | clusters = prod | paths = /a | {VIEW} | paths = /",
         f"{ROUTE} | clusters = prod",
         f"{ROUTE} | on = LOST",
         f"{ROUTE} | on = RECOVERED",
@@ -305,6 +312,16 @@ def test_check_says_what_each_route_gets_and_whose_loss_reaches_none(load):
     assert "\n  Gets critical alerts and recoveries for prod, once an alert has lasted 1 min.\n" in printed
     assert "\nNo route gets LOST alerts for dev\n" in printed
     assert "No route gets" not in describe(load(ROUTE).config)
+
+
+@pytest.mark.parametrize(
+    ("paths", "hidden"),
+    [("/", "/a/b, /c"), ("/a, /a/b/c", "/a/b"), ("/, /c", "/a/b"), ("/a/b", ""), ("/a/b/c", ""), ("/cc", ""), ("", "")],
+)
+def test_check_says_which_denied_subtrees_a_view_hides(load, paths, hidden):
+    config = load(f"{DENIAL} | groups = ext | paths = /a/b, /c | {VIEW} | paths = {paths}").config
+    expected = [f"[view:v] hides {hidden}, which [grant:no] denies"] if hidden else []
+    assert [line for line in describe(config).splitlines() if "[view:v] hides" in line] == expected
 
 
 def test_check_names_those_in_the_users_file_to_whom_a_grant_applies(load, tmp_path):

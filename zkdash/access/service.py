@@ -328,6 +328,10 @@ class AccessService(Service):
             legacy_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
         )
 
+    def list_denials(self) -> list[Grant]:
+        """Return all denials, whomever they are for."""
+        return [grant for grant in self._grants if grant.is_denial]
+
     def permissions(self, user: str, groups: tuple[str, ...] = ()) -> Permissions:
         """Return somebody's current permissions."""
         return self._cached_permissions(self.config.normalize(user), groups)

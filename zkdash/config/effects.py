@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from zkdash.common.events import Severity
 from zkdash.common.globs import list_exceptions
 from zkdash.common.paths import is_within
+from zkdash.common.selectors import ALL
 from zkdash.common.words import listed
 from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, GrantConfig
@@ -95,6 +96,7 @@ def warn_of_lost_protection(document: Document, config: Config) -> None:
         _find_grants_for_others,
         _find_misspelt_exceptions,
         _find_paths_above_cluster,
+        _find_views_of_denied_clusters,
         _find_routes_without_the_worst,
         _find_severities_without_trigger,
         _find_unsent_znode_rules,
@@ -247,6 +249,28 @@ def _advise_on_path(path: str, cluster: ClusterConfig, inner_path: str) -> str:
         f"in {cluster.name}, paths begin below {cluster.path}, so this hides {cluster.path}{path}: "
         f"add {write_item(inner_path)}, or put {path} between backticks if that's intended"
     )
+
+
+def _find_views_of_denied_clusters(_document: Document, config: Config) -> Iterator[Finding]:
+    """Find views of all clusters, although some are denied to some people. Whoever selects clusters has chosen them."""
+    denials = [grant for grant in config.access.grants if grant.role == "none" and "/" in grant.paths]
+    for_everybody = [grant for grant in denials if "*" in (*grant.users, *grant.groups)]
+    of_some_clusters = [grant for grant in denials if grant.clusters != ALL]
+
+    for view in config.sharing.views:
+        if view.clusters != ALL:
+            continue
+        names = []
+        for cluster in config.clusters:
+            is_hidden = any(grant.covers(cluster.identity) for grant in for_everybody)
+            if not is_hidden and any(grant.covers(cluster.identity) for grant in of_some_clusters):
+                names.append(cluster.name)
+        if names:
+            advice = (
+                f"anybody with its link sees {listed(names, _MAX_NAMED_CLUSTERS)}, in spite of a denial: "
+                "instead of *, list the names or tags of the clusters to show"
+            )
+            yield Finding(view.section, "clusters", advice)
 
 
 def _is_exception(document: Document, section: str, key: str, name: str) -> bool:

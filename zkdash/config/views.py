@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
+from zkdash.common.paths import is_within
 from zkdash.common.selectors import get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
@@ -60,7 +62,8 @@ class ViewConfig:
     title: str = option("title", "", values.one_line)
     """The name that readers see. Empty: NAME."""
     paths: tuple[str, ...] = option("paths", "", _parse_paths, form=Form.NAMES)
-    """Show these znodes, their subtrees and their applications: paths, written as in a grant. Empty: no znodes."""
+    """Show these znodes, their subtrees and their applications: paths, written as in a grant. Empty: no znodes.
+    A subtree that is denied to anybody is only shown if you list it, too."""
     contact: str = option("contact", "", values.one_line)
     """Whom readers should contact in an outage. Put it in quotes if it has a #."""
 
@@ -70,6 +73,15 @@ class ViewConfig:
 
     def shows(self, cluster: ClusterIdentity) -> bool:
         return get_selector(self.clusters).matches_for_access(cluster)
+
+
+def list_hidden_subtrees(view_paths: Collection[str], denied_paths: Iterable[str]) -> tuple[str, ...]:
+    """Return the paths of a denial for some people that a declared view hides: it contains them, but doesn't list them.
+
+    Anybody can open a view, also those to whom they are denied. Whoever lists such a path means to show it.
+    """
+    unlisted = [path for path in denied_paths if path not in view_paths]
+    return tuple(path for path in unlisted if any(is_within(path, root) for root in view_paths))
 
 
 def read_views(document: Document) -> tuple[ViewConfig, ...]:

@@ -422,6 +422,24 @@ async def test_declared_view_has_no_owner_and_needs_no_database(site, ada, root,
     assert "Support" not in await read(ada, "/shares")
 
 
+async def test_declared_view_hides_what_is_denied_to_anybody_unless_it_lists_that(site):
+    async def list_shown(*paths):
+        view = ViewConfig("support", ("kafka-*",), new_secret(), paths=paths)
+        declare(site, view)
+        return await list_paths(site, f"/s/{view.secret}")
+
+    for_group = replace(NO_KEYS, users=(), groups=("staff",))
+    change_grants(site, ADMINS, for_group, GrantConfig("banned", role="none", users=("bob",)))
+    assert await list_shown("/kafka") == ONLY_KAFKA
+    assert "/kafka/keys" in await list_shown("/kafka", "/kafka/keys")
+
+    change_grants(site, ADMINS, replace(for_group, clusters=("solr",)))
+    assert "/kafka/keys" in await list_shown("/kafka")
+
+    change_grants(site, ADMINS, replace(NO_KEYS, users=("*",)))
+    assert await list_shown("/kafka", "/kafka/keys") == ONLY_KAFKA
+
+
 async def test_list_names_no_owner_for_the_paths_of_a_declared_view(site, root):
     declare(site, ViewConfig("support", ("kafka-*",), new_secret(), paths=("/kafka",)))
 

@@ -8,8 +8,9 @@ from dataclasses import replace
 from zkdash.access.link_limits import Limit, apply_limit, record_grants
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Role, Scope, covers
 from zkdash.access.removed_clusters import leave_out_unconfirmed
-from zkdash.access.sharing import ShareLink
+from zkdash.access.sharing import ShareLink, TeamScope
 from zkdash.common.tags import ClusterIdentity
+from zkdash.config.views import list_hidden_subtrees
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard
 
@@ -20,10 +21,21 @@ VIA_OF_FORMER_NAME = "former"
 def get_link_permissions(dashboard: Dashboard, share: ShareLink) -> Permissions:
     """Return the most that a link may show now: what its owner may share, and each of its former owners could."""
     if share.is_declared:
-        everybody = dashboard.access.permissions("*", ("*",))
-        return Permissions(OPERATOR_OF_ALL.grants | {grant for grant in everybody.grants if grant.is_denial})
+        return _get_declared_permissions(dashboard, share.team_scope or TeamScope())
 
     return apply_limits(dashboard, _get_owner_permissions(dashboard, share), share.limits)
+
+
+def _get_declared_permissions(dashboard: Dashboard, scope: TeamScope) -> Permissions:
+    """Denials for everybody apply as they are, and others to the subtrees that the view doesn't list."""
+    everybody = dashboard.access.permissions("*", ("*",))
+    denials = set()
+    for denial in dashboard.access.list_denials():
+        if denial in everybody.grants:
+            denials.add(denial)
+        elif hidden_paths := list_hidden_subtrees(scope.paths, denial.paths):
+            denials.add(replace(denial, paths=hidden_paths))
+    return Permissions(OPERATOR_OF_ALL.grants | denials)
 
 
 def apply_limits(dashboard: Dashboard, permissions: Permissions, limits: Iterable[Limit]) -> Permissions:

@@ -21,6 +21,7 @@ from tests.support.deadlines import patience_s
 from tests.support.services.stores import PostgreSQL
 from tests.support.until import until
 from zkdash.common import StartError
+from zkdash.common.priority import CAN_WAIT
 from zkdash.demo import free_port
 from zkdash.store import Store, async_url, deliveries, replicas, schema
 from zkdash.store.errors import StoreUnavailable
@@ -458,3 +459,25 @@ async def test_cancelled_transactions_leave_nothing_behind(store: Store, caplog:
         await connection.execute(text("UPDATE runs SET alive_at = alive_at"))
     gc.collect()
     assert "was destroyed but it is pending" not in caplog.text
+
+
+async def test_reads_that_can_wait_leave_a_connection_free_and_all_get_their_turn(store: Store) -> None:
+    has_begun, may_end = asyncio.Event(), asyncio.Event()
+
+    async def hold(connection: schema.Connection) -> int:
+        has_begun.set()
+        await may_end.wait()
+        return await connection.scalar(text("SELECT 1"))
+
+    async def update_page() -> int:
+        CAN_WAIT.set(True)
+        return await store.read(hold)
+
+    updates = asyncio.gather(*(update_page() for _ in range(5)))
+    try:
+        async with asyncio.timeout(patience_s()):
+            await has_begun.wait()
+            assert await store.read(lambda connection: connection.scalar(text("SELECT 2"))) == 2
+    finally:
+        may_end.set()
+    assert await updates == [1] * 5

@@ -15,6 +15,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from typing import TypeVar
 
@@ -79,6 +80,8 @@ class RightOfWay:
 
 ALERTS = RightOfWay()
 """Claimed while an event is recorded, its notifications are planned, or their sending begins."""
+CAN_WAIT: ContextVar[bool] = ContextVar("can wait", default=False)
+"""Set in the tasks that update open pages. Their reads leave one connection to the database free for requests."""
 
 
 async def give_way() -> None:

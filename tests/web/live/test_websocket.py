@@ -17,6 +17,7 @@ from tests.support.servers.timeouts import extend_timeouts
 from tests.support.stopwatch import Stopwatch, assert_faster
 from tests.support.website.html import Page as Markup
 from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
+from zkdash.common.priority import CAN_WAIT
 from zkdash.web.live import broadcaster, viewers
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.web.live.viewers import to_text_frame
@@ -47,6 +48,25 @@ def states(text: str) -> dict[str, str]:
 async def test_frame_takes_pinned_clusters_by_their_released_name(tmp_path: Path) -> None:
     async with running_site(tmp_path, *"abcdefghijklm") as site:
         assert await site.text("/frame?own=m") == await site.text("/frame?pinned=m") != await site.text("/frame")
+
+
+@READS
+async def test_reads_for_an_open_page_can_wait_unlike_those_for_a_request(
+    shared_site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read, can_wait = shared_site.platform.store.read, set[bool]()
+
+    async def note_and_read(*args: Any, **kwargs: Any) -> Any:
+        can_wait.add(CAN_WAIT.get())
+        return await read(*args, **kwargs)
+
+    monkeypatch.setattr(shared_site.platform.store, "read", note_and_read)
+    await shared_site.text("/timeline")
+    assert can_wait == {False}
+
+    async with await shared_site.listen("/timeline") as viewer:
+        await message(viewer)
+    assert True in can_wait
 
 
 @pytest.mark.main_way

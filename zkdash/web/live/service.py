@@ -15,6 +15,7 @@ from markupsafe import Markup
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import CAN_WAIT
 from zkdash.common.tasks import Work
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.store.errors import StoreUnavailable
@@ -203,6 +204,7 @@ class LivePages(SitePart):
     async def _keep_current(self, page: OpenPage) -> None:
         """Render a page now, after each change, and from time to time without one."""
         queue = self._urgent_queue if page.live.urgent else self._ordinary_queue
+        CAN_WAIT.set(not page.live.urgent)  # a rendering that outlasts its turn goes on beside the next ones
         while not page.is_over:
             async with queue.turn(page.owner, page.cost_s):
                 page.changed.clear()

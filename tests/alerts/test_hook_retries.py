@@ -11,14 +11,14 @@ from tests.support.builders.observations import T0, connected, lost
 from tests.support.fakes.broken_store import away
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.inboxes import Inbox
-from tests.support.fakes.webhook import receiver, status
+from tests.support.fakes.webhook import receiver, slow, status
 from tests.support.services.alerting import alerting, route
 from tests.support.services.logs import logged
 from tests.support.services.past import to
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState, new_delivery
-from zkdash.alerts.hook_retries import Run, Situation, decide_run
+from zkdash.alerts.hook_retries import Run, Situation, apply_failed_run, decide_run
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.command import CommandSettings
@@ -93,6 +93,18 @@ FAILS = SendResult(1, "exited with code 1", may_have_run=True)
 DOES_NOTHING = SendResult(75, "exited with code 75")
 TIMES_OUT = SendResult(error="timed out", may_have_run=True, was_killed=True)
 HANGS = SendResult(error="never returned")
+UNANSWERED = SendResult(error="no response within 10 s", may_have_run=True, is_unanswered=True)
+UNAVAILABLE = SendResult(503, "HTTP 503")
+
+
+@pytest.mark.parametrize(
+    ("result", "pause_s"), [(TIMES_OUT, 60), (UNANSWERED, 60), (FAILS, 0), (DOES_NOTHING, 0), (UNAVAILABLE, 0)]
+)
+def test_only_a_run_that_did_not_finish_is_followed_by_a_pause(result, pause_s):
+    delivery = apply_failed_run(REFUSED, result, T0)
+    for seconds in (0, 59, 60):
+        run = decide_run(delivery, to(on=ON_LOST), FIRING, is_starting=False, now=T0 + seconds * 1000)
+        assert run is (Run.LATER if seconds < pause_s else Run.NOW)
 
 
 async def wait(services, seconds):
@@ -173,23 +185,48 @@ async def test_retries_wait_during_a_silence_also_without_the_database(store):
 
 
 @ONE_ENGINE
-@pytest.mark.parametrize(("has_recovered", "runs"), [(True, ["firing"]), (False, ["firing", "firing"])])
-async def test_script_that_may_outlive_zkdash_is_given_its_timeout(store, monkeypatch, has_recovered, runs):
-    monkeypatch.setattr("zkdash.alerts.sender.GRACE_S", 0.01)
+@pytest.mark.parametrize(
+    ("has_crashed", "wait_s", "has_recovered"), [(True, 350, True), (True, 350, False), (False, 50, False)]
+)
+async def test_script_is_given_its_timeout_only_if_it_may_outlive_zkdash(
+    store, monkeypatch, has_crashed, wait_s, has_recovered
+):
     script, chat, clock = Script(HANGS), Inbox(), Clock()
     async with alerting(store, clock, script.route(), chat.route()) as services:
         await services.record(lost("a", at=clock.at))
         await until(lambda: script.runs and services.bus.heard["Delivery.changed!"][-1].sent_at)
+        if has_crashed:  # it saves nothing any more
+            monkeypatch.setattr(services.alerts._sender._attempt_writer, "add", lambda _attempts: None)
 
     script.results.append(ACCEPTS)
     async with alerting(store, clock, script.route(), chat.route()) as services:
-        await services.wait(350)
+        await services.wait(wait_s)
         assert script.runs == ["firing"]
         if has_recovered:
             await services.observe(connected("a"))
         await wait(services, 15)
 
-    assert script.runs == runs
+    assert script.runs == (["firing"] if has_recovered else ["firing", "firing"])
+
+
+@ONE_ENGINE
+async def test_webhook_that_a_stop_has_cut_off_gets_a_minute_and_is_not_dropped(store):
+    clock, finished = Clock(), asyncio.Event()
+    async with receiver() as there:
+        there.script.append(slow(finished))
+        async with alerting(store, clock, route(there, on=ON_BOTH)) as services:
+            await services.record(lost("a", at=clock.at))
+            await until(lambda: there.hits)
+        finished.set()
+
+        async with alerting(store, clock, route(there, on=ON_BOTH)) as services:
+            await services.wait(50)
+            assert len(there.hits) == 1
+            await services.observe(connected("a"))
+            await wait(services, 15)
+
+    assert there.hits[1].id == there.hits[0].id
+    assert there.hits[1].headers["zkdash-already-resolved"] == "1"
 
 
 @ONE_ENGINE

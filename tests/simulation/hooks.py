@@ -93,12 +93,10 @@ def _has_outage_lasted(message: Message, until: float, outcome: Outcome, truth: 
     return False
 
 
-def _find_wait_after_kill(run: Run, outcome: Outcome, truth: Truth) -> Spans:
-    """If zkdash has stopped meanwhile, it can't know whether the script went on until its timeout."""
+def _find_wait_after_kill(run: Run) -> Spans:
     if not run.was_killed:
         return Spans()
-    killed_at = run.at + outcome.setup.script_timeout_s if run.ended_at in truth.stopped else run.ended_at
-    return Spans([(run.ended_at, killed_at + _WAIT_AFTER_KILL_S)])
+    return Spans([(run.ended_at, run.ended_at + _WAIT_AFTER_KILL_S)])
 
 
 def _judge_mark(route: Route, message: Message, outcome: Outcome, truth: Truth) -> Iterator[Finding]:
@@ -135,7 +133,7 @@ def _has_reached_chat(message: Message, outcome: Outcome) -> bool:
 
 
 def _find_reason_to_wait(retry: Run, earlier: list[Run], outcome: Outcome, truth: Truth) -> str:
-    if retry.at + 1 in _find_wait_after_kill(earlier[-1], outcome, truth):
+    if retry.at + 1 in _find_wait_after_kill(earlier[-1]):
         return "too soon after it was killed"
     if retry.message.is_late:  # the other waits are for alerts that are firing, or may be
         return ""
@@ -176,7 +174,7 @@ def _find_deadline_of_retry(runs: list[Run], outcome: Outcome, truth: Truth) -> 
 
 def _find_waits_of_alarm(runs: list[Run], outcome: Outcome, truth: Truth) -> Spans:
     last = runs[-1]
-    waits = _find_wait_after_kill(last, outcome, truth) | truth.stopped.widen(after=_CONNECTING_S)
+    waits = _find_wait_after_kill(last) | truth.stopped.widen(after=_CONNECTING_S)
     for alert in last.message.alerts:
         acknowledged_at = outcome.acknowledged_at_by_alert.get(alert["id"], math.inf)
         acknowledged = Spans([(acknowledged_at, math.inf)] if _may_have_run(runs) else [])

@@ -100,6 +100,11 @@ class Delivery:
         return max(self.next_try_at, self.retry_not_before or 0)
 
     @property
+    def is_retry(self) -> bool:
+        """Whether it has been attempted since it was created, or since somebody resent it."""
+        return self.retry_not_before is not None
+
+    @property
     def is_spared_hook(self) -> bool:
         """Whether it isn't retried, although its hook may have acted on it."""
         return self.state is DeliveryState.DROPPED and self.may_have_run

@@ -22,7 +22,7 @@ async def read_situation(
     incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
     firing = await _find_still_firing(connection, incidents, lookup)
     is_over = bool(incidents) and not firing and not any(incident.is_unwatched for incident in incidents)
-    if delivery.retry_not_before is None:  # a first attempt shouldn't wait for queries that it doesn't need
+    if not delivery.is_retry:  # a first attempt shouldn't wait for queries that it doesn't need
         return Situation(firing=firing, is_over=is_over)
 
     notifications = await incident_rows.find_notifications(connection, [incident.id for incident in firing])

@@ -101,6 +101,28 @@ sys.exit(cli.main())
     assert subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=patience_s()).returncode == 0
 
 
+def test_sighup_while_the_configuration_is_read_reloads_it_after_the_start(tmp_path: Path) -> None:
+    script = """
+import os, signal, sys
+from zkdash import app, cli
+from zkdash.cli import run
+signal.signal(signal.SIGHUP, signal.SIG_DFL)
+read = run.read_or_report
+def interrupted(read_config):
+    os.kill(os.getpid(), signal.SIGHUP)
+    return read(read_config)
+run.read_or_report = interrupted
+app.ZkDashApplication._report_reload_trouble = app.ZkDashApplication.stop
+sys.exit(cli.main())
+"""
+    config = tmp_path / "zkdash.conf"
+    config.write_text(f"[web]\nlisten = 127.0.0.1:0\n[store]\nurl = sqlite:///{tmp_path}/zkdash.sqlite\n")
+    command = [sys.executable, "-c", script, "-c", str(config)]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=patience_s())
+    assert result.returncode == 0
+    assert "Configuration reloaded." in result.stderr
+
+
 def test_garbage_is_collected_although_it_was_in_use_at_an_earlier_collection(tmp_path):
     script = """
 import gc, os, sys, weakref

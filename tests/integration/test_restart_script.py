@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import subprocess
 
 import pytest
 
@@ -21,6 +22,11 @@ cd "$(dirname "$0")" || exit 255
 while [ "$1" != "${1#-}" ]; do [ "$1" = -o ] && shift; shift; done
 host=$1
 shift
+if [ "$*" = "sudo -n -l systemctl start zookeeper" ]; then
+  [ -e "$host.unreachable" ] && exit 255
+  [ -e "$host.forbidden" ] && exit 1
+  exit 0
+fi
 [ "$*" = "sudo systemctl start zookeeper" ] || exit 1
 echo "$host" >> calls
 [ -e "$host.unreachable" ] && exit 255
@@ -33,9 +39,13 @@ while [ ! -e "$(dirname "$0")/time.passed" ]; do /bin/sleep 0.05; done
 """
 
 
+def read_guide(heading):
+    return (REPO / "docs/guides/alerts.md").read_text().partition(f"## {heading}\n")[2].partition("\n##")[0]
+
+
 def set_up_as_in_guide(folder):
     """Write the script, and return its route."""
-    section = (REPO / "docs/guides/alerts.md").read_text().partition("## Run a script when a cluster is lost")[2]
+    section = read_guide("Run a script when a cluster is lost")
     route, script = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
     (folder / "restart.sh").write_text(script)
     for name, text in (("ssh", SSH), ("sleep", SLEEP)):
@@ -44,6 +54,33 @@ def set_up_as_in_guide(folder):
     (folder / "calls").touch()
     route = route.replace("/usr/local/bin/restart-zookeeper.sh", shlex.quote(str(folder / "restart.sh")))
     return f"{route}environment = PATH={folder}:/usr/bin:/bin\n"
+
+
+@pytest.mark.parametrize(
+    ("trouble", "exit_code", "output"),
+    [("nothing", 0, ""), ("zk2.unreachable", 1, "zk2 failed\n"), ("zk3.forbidden", 1, "zk3 failed\n")],
+)
+def test_a_test_fails_without_ssh_or_sudo_and_starts_nothing(tmp_path, trouble, exit_code, output):
+    set_up_as_in_guide(tmp_path)
+    (tmp_path / trouble).touch()
+
+    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "ZKDASH_KIND": "test"}
+    command = ["/bin/sh", tmp_path / "restart.sh"]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=patience_s(), check=False)
+    assert (done.returncode, done.stdout) == (exit_code, output)
+    assert (tmp_path / "calls").read_text() == ""
+
+
+def test_guide_puts_the_key_where_the_service_finds_it_and_tries_it_in_the_same_sandbox():
+    section = read_guide("Let the script use ssh")
+    home = (REPO / "etc/zkdash.sysusers").read_text().split()[-1]
+    assert f"-f {home}/.ssh/id_ed25519" in section
+
+    unit = set((REPO / "etc/zkdash.service").read_text().splitlines())
+    properties = set(re.findall(r"-p (\S+)", section))
+    assert properties - unit == {f"ReadWritePaths={home}"}  # which StateDirectory implies
+    deciding = ("User=", "Environment", "ProtectHome=", "ProtectSystem=", "PrivateUsers=", "NoNewPrivileges=")
+    assert {line for line in unit if line.startswith(deciding)} <= properties
 
 
 def test_script_runs_once_for_each_outage_even_if_it_fails_or_zkdash_is_killed(own_ensemble, zkdash, tmp_path):

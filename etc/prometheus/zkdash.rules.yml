@@ -4,6 +4,8 @@
 #
 # During planned maintenance of a whole cluster, only damaged or lost data is reported about it.
 #
+# A range needs two scrapes, and Prometheus scrapes once a minute by default. So no range is shorter than 5m.
+#
 # Tested by: promtool test rules tests/data/zkdash.rules.test.yml
 groups:
   - name: zkdash
@@ -86,7 +88,7 @@ groups:
           summary: "{{ $labels.cluster }}: {{ $value }} outstanding requests on {{ $labels.server }}"
           description: "Check fsync time, CPU and the busiest clients."
       - alert: ZooKeeperFsyncSlow
-        expr: rate(zkdash_server_fsync_seconds_total[1m]) > 0.1
+        expr: rate(zkdash_server_fsync_seconds_total[5m]) > 0.1
           unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}

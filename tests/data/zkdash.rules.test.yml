@@ -137,3 +137,12 @@ tests:
       - expr: count(ALERTS{alertstate="firing"}) by (alertname)
         eval_time: 8m
         exp_samples: [{labels: '{alertname="ZkdashAbsent"}', value: 1}]
+  - interval: 1m
+    name: slow fsync is noticed with Prometheus's default of one scrape a minute
+    input_series:
+      - {series: 'zkdash_server_fsync_seconds_total{cluster="prod",server="slow"}', values: '0+12x10'}
+      - {series: 'zkdash_server_fsync_seconds_total{cluster="prod",server="fast"}', values: '0+3x10'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ZooKeeperFsyncSlow",alertstate="firing"}) by (server)
+        eval_time: 8m
+        exp_samples: [{labels: '{server="slow"}', value: 1}]

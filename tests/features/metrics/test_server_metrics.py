@@ -177,6 +177,14 @@ async def test_promtool_finds_nothing_wrong_with_the_answer(site: Site, cluster:
     assert "error" not in done.stderr
 
 
+def test_every_range_has_several_samples_with_one_scrape_a_minute() -> None:
+    assert set(re.findall(r"\[(\d+\w+)\]", RULES.read_text())) == {"5m"}
+
+    # Grafana makes $__rate_interval four times a query's interval, for which it would otherwise assume 15 s.
+    targets = [target for panel in json.loads(DASHBOARD.read_text())["panels"] for target in panel["targets"]]
+    assert {target.get("interval") for target in targets if "[" in target["expr"]} == {"1m"}
+
+
 def test_promtool_accepts_the_alert_rules(promtool: str) -> None:
     subprocess.run([promtool, "check", "rules", RULES], check=True, capture_output=True)
 

@@ -49,6 +49,10 @@ async def test_nonzero_exit_code_means_not_delivered(code: int, permanent: bool)
     assert (answer.may_have_run, answer.was_killed) == (code != 75, False)
 
 
+async def test_line_endings_of_ssh_are_not_shown_as_escapes() -> None:
+    assert (await run(r"printf 'Permission denied\r\n' >&2")).response == "Permission denied\n"
+
+
 async def test_signal_that_killed_the_program_is_reported() -> None:
     answer = await run("kill -KILL $$")
     assert (answer.error, answer.may_have_run, answer.was_killed) == ("killed by signal SIGKILL", True, True)

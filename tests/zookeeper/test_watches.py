@@ -21,8 +21,12 @@ from kazoo.protocol.states import KazooState
 
 from tests.support.fakes.clock import skip_ahead
 from tests.support.until import until
+from zkdash.zookeeper.pauses import MIN_PAUSE_S
 from zkdash.zookeeper.protocol import AddWatch, RemoveWatches, SetWatches2, WatchMode
+from zkdash.zookeeper.read_pipeline import NO_STAT
 from zkdash.zookeeper.watches import (
+    MAX_CHILDREN_FOR_ONE_SHOT,
+    POLL_INTERVAL_S,
     WATCH_KIND_CHECK_INTERVAL_S,
     ChangeKind,
     Subscription,
@@ -39,11 +43,11 @@ class Client:
 
     def __init__(self, *, has_persistent_watches: bool) -> None:
         self.connected = True
-        self.connection = SimpleNamespace(connection_number=1)
+        self.connection = SimpleNamespace(connection_number=1, address=SimpleNamespace(server="zk1:2181"))
         self.last_zxid = 7
         self.ask = AsyncMock()
-        self.exists_async = AsyncMock()
-        self.get_children_async = AsyncMock()
+        self.exists_async = AsyncMock(return_value=NO_STAT)
+        self.get_children_async = AsyncMock(return_value=[])
         self.server = SimpleNamespace(persistent_watches=has_persistent_watches, is_known=True)
         self.features = Mock(get=AsyncMock(side_effect=self._get_features))
         self.watches = Watches(self)
@@ -95,7 +99,7 @@ async def test_old_server_watches_children_only_once_the_znode_exists() -> None:
     changes = await client.watch()
     client.get_children_async.assert_not_called()
 
-    client.exists_async.return_value = "stat"
+    client.exists_async.return_value = NO_STAT
     client.trigger(ChangeKind.CREATED)
 
     assert await until(changes.take) == [ZnodeChange(ChangeKind.CREATED, "/a")]
@@ -105,7 +109,7 @@ async def test_old_server_watches_children_only_once_the_znode_exists() -> None:
 
 async def test_znode_that_is_deleted_between_both_watches_is_watched_for_its_return() -> None:
     client = Client(has_persistent_watches=False)
-    client.exists_async.side_effect = ["stat", None]
+    client.exists_async.side_effect = [NO_STAT, None]
     client.get_children_async.side_effect = NoNodeError
 
     await client.watch()
@@ -322,3 +326,74 @@ def test_request_has_the_paths_that_fit_but_at_least_one(lengths, taken_count):
     paths = ["/" * length for length in lengths]
 
     assert take_paths_for_one_request(paths) == paths[:taken_count]
+
+
+async def flood(client, path):
+    """Let the events of a path pile up, and hang up as the connection does. Returns the requests of the next one."""
+    for _ in range(100):
+        client.trigger(ChangeKind.CHANGED, path)
+    client.watches.rest_busiest(missed_s=7)
+    client.ask.reset_mock()
+    client.reconnect()
+    await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
+    return [call.args[0] for call in client.ask.await_args_list]
+
+
+async def test_only_the_busy_watch_rests_and_its_listeners_poll():
+    client = Client(has_persistent_watches=True)
+    busy, quiet, parent = [await client.watch(path, recursive=path != "/") for path in ("/a", "/b", "/")]
+    client.trigger(ChangeKind.CHANGED, "/b/x")
+
+    assert await flood(client, "/a/x") == [SetWatches2(client.last_zxid, ("/",), ("/b",))]
+    latecomer = await client.watch()
+    assert [each.is_resting for each in (busy, latecomer, quiet, parent)] == [True, True, False, False]
+    assert busy.take() == [GAP]
+    assert quiet.take() == [ZnodeChange(ChangeKind.GAP, "/b")]
+    assert quiet.missed_since is not None, "its events were in the same queue"
+
+    skip_ahead(POLL_INTERVAL_S)
+    assert await until(busy.take) == [GAP]
+    assert quiet.take() == []
+    assert client.ask.await_count == 1
+
+
+async def test_watch_is_set_again_after_its_rest_which_doubles_if_that_fails():
+    client = Client(has_persistent_watches=True)
+    busy = await client.watch(recursive=True)
+
+    for rest_s in (MIN_PAUSE_S, 2 * MIN_PAUSE_S):
+        await flood(client, "/a/x")
+        busy.take()
+        skip_ahead(rest_s - POLL_INTERVAL_S)
+        await until(busy.take)
+        client.ask.assert_not_called()
+
+        skip_ahead(POLL_INTERVAL_S)
+        assert await until(busy.take) == [GAP]
+        assert not busy.is_resting
+        client.ask.assert_awaited_once_with(AddWatch("/a", WatchMode.PERSISTENT_RECURSIVE))
+
+
+async def test_old_server_does_not_list_many_children_for_a_watch():
+    client = Client(has_persistent_watches=False)
+    client.exists_async.return_value = NO_STAT._replace(numChildren=MAX_CHILDREN_FOR_ONE_SHOT + 1)
+    changes = await client.watch()
+    skip_ahead(POLL_INTERVAL_S)
+    assert await until(changes.take) == [GAP]
+    client.get_children_async.assert_not_called()
+
+    client.exists_async.return_value = NO_STAT._replace(numChildren=MAX_CHILDREN_FOR_ONE_SHOT)
+    skip_ahead(MIN_PAUSE_S)
+    await until(lambda: not changes.is_resting)
+    client.get_children_async.assert_awaited_once()
+
+
+async def test_old_server_stops_listing_children_for_a_watch_once_they_are_many():
+    client = Client(has_persistent_watches=False)
+    client.get_children_async.return_value = ["child"] * (MAX_CHILDREN_FOR_ONE_SHOT + 1)
+    changes = await client.watch()
+
+    client.trigger(ChangeKind.CHILDREN)
+
+    await until(lambda: changes.is_resting)
+    client.get_children_async.assert_awaited_once()

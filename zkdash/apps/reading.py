@@ -424,15 +424,20 @@ class ApplicationWatcher:
             if container.is_connected():
                 self._pending_changes = [*changes, *self._pending_changes]
                 self._wakeup.wake()
+        except Exception:
+            await pause_after_work(started_at, PAUSE_FACTOR)  # the caller reads everything again
+            raise
         await pause_after_work(started_at, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S, max_pause_s)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:
             self._pending_changes.append(change)
+            if len(self._pending_changes) > MAX_ZNODES:  # they pile up during a long pause
+                self._pending_changes = [EVERYTHING_CHANGED]
             self.is_current = False
             self._wakeup.wake()
 
 
 def _may_miss_changes(subscriptions: Iterable[Subscription]) -> bool:
     # Without recursive watches, changes further down aren't reported.
-    return any(subscription.shallow for subscription in subscriptions)
+    return any(subscription.shallow or subscription.is_resting for subscription in subscriptions)

@@ -13,12 +13,14 @@ that its session has expired when a server answers again; that later confirmatio
 separate connections.
 
 **Reading many znodes.** Crawls and `BulkReads` both use `sized_reads.py`, which alone decides how much one request asks
-for, so that no reply exhausts the server's memory or zkdash's.
+for, so that no reply exhausts the server's memory or zkdash's. A list of children can't be read in parts, so a huge one
+is left out, unless the caller says that somebody has asked for it.
 Because servers before 3.6 hang up on unknown requests, `features.py` uses a separate connection to find out what a
 server supports.
 
 **Watches** are shared by all listeners of a path. A listener first receives GAP, which means: read the data now; later
-changes keep it current. After a reconnect, it receives GAP again.
+changes keep it current. After a reconnect, it receives GAP again. If changes come faster than zkdash can receive them
+(`watch_backlog.py`), their watch rests, and its listeners receive a GAP every few seconds instead.
 
 **Transactions** are received by joining an ensemble as an observer, if that's configured (`observer.py`). An allowlist
 limits what zkdash may send there, too.
@@ -35,6 +37,10 @@ TLS_FAILURE_PREFIX = "TLS failed: "
 EXPECTS_TLS = "this port expects TLS"
 EXPECTS_NO_TLS = "this port doesn't use TLS"
 """Stored states of servers have nothing but these three texts to mark a TLS failure, so never reword them."""
+
+MAX_UNASKED_CHILDREN = 120_000
+"""A longer list of children is *huge*. With names of 100 bytes, this many take 37 MB of a server's heap."""
+HUGE_LIST = f"more than {MAX_UNASKED_CHILDREN:,} children, which zkdash only lists on request"
 
 _PROBLEM_BY_STATE = {
     State.CONNECTED: "isn't responding",
@@ -119,3 +125,14 @@ class ReplyTooLarge(Exception):
         self.path = path
         self.length = length
         self.limit = limit
+
+
+class HugeList(Exception):
+    """A znode's children weren't listed, because that could exhaust the server's heap, and nobody has asked for it.
+
+    The message doesn't have the `child_count`, which may include hidden children.
+    """
+
+    def __init__(self, child_count: int) -> None:
+        super().__init__(HUGE_LIST)
+        self.child_count = child_count

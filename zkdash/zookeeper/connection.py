@@ -50,6 +50,7 @@ from zkdash.zookeeper.handshake import (
 from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS, get_epoch
 from zkdash.zookeeper.request_window import RequestWindow
 from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
+from zkdash.zookeeper.watch_backlog import WatchBacklog
 
 L = get_logger(__name__)
 AUTH_RETRY_DELAY_S = 30.0
@@ -132,6 +133,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """All addresses that have ever accepted a session."""
         self.window = RequestWindow(lambda: len(client._pending))  # kazoo replaces that list for a new session
 
+        self._backlog = WatchBacklog(self._loop.time())
+        self._has_left_backlog = False
+        """Whether the current connection was dropped, so that its server frees the watch events that it had queued."""
         self._drop_reason = ""
         self._last_server_fell_silent = False
         """Whether the last connection ended because its server stopped responding."""
@@ -493,6 +497,8 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if client._state != KeeperState.CONNECTING:
             client._session_callback(KeeperState.CONNECTING)
         self._xid = 0
+        self._backlog = WatchBacklog(self._loop.time())
+        self._has_left_backlog = False
         self._credentials_changed.clear()
         self._has_outdated_identity = False
 
@@ -565,7 +571,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if client._stopped.is_set():
             return
         client._session_callback(KeeperState.CONNECTING)
-        left_on_purpose = self._left_other_ensemble or self._has_outdated_identity
+        left_on_purpose = self._left_other_ensemble or self._has_outdated_identity or self._has_left_backlog
         self._on_signal(SwitchedServer() if left_on_purpose else Dropped(reason))
 
     def _dispatch_reply(self, frame: bytes) -> None:
@@ -573,12 +579,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if header.err in NOT_SERVING_ERRORS:
             self._drop_reason = "the server stopped serving requests"
             raise ConnectionAbortedError
-        if header.xid == PING_XID:
-            return
         if header.xid == WATCH_XID:
             event, _ = Watch.deserialize(frame, offset)
             self.client.watches.on_event(event)
             self._read_watch_event(frame, offset)
+            self._limit_backlog(len(frame))
+            return
+        self._backlog.note_reply(len(frame))
+        if header.xid == PING_XID:
             return
 
         result = None
@@ -595,6 +603,17 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             raise result.exception
         self._send_queued()
 
+    def _limit_backlog(self, event_bytes: int) -> None:
+        """Hang up if events pile up. Removing their watch would leave the queued ones ahead of every reply."""
+        self._backlog.note_event(event_bytes)
+        now = self._loop.time()
+        if self._backlog.needs_ping:
+            self._send_ping()
+        elif self._backlog.is_too_long(now) and not self._has_left_backlog:
+            self._has_left_backlog = True
+            self.client.watches.rest_busiest(missed_s=now - self._backlog.complete_until)
+            self._drop_connection("znodes change faster than zkdash can receive their watch events")
+
     def _skip_too_long_reply(self, header_bytes: bytes, length: int) -> None:
         """Skip a reply and let its request raise ReplyTooLarge. Raises ValueError if no request is waiting for it."""
         header, _ = ReplyHeader.deserialize(header_bytes, 0)
@@ -605,6 +624,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             raise ValueError(f"a frame of {length} bytes")
 
         self.client._pending.popleft()
+        self._backlog.note_reply(length)
         if header.zxid > 0:
             self.client.last_zxid = header.zxid
         if result is not None:
@@ -645,6 +665,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             self._frames.send_request(xid, request)
         if request is not PingInstance:
             self.client._pending.append((request, result, xid))
+        self._backlog.note_request(self._loop.time())
         self._heartbeat.note_request_sent()
 
     def _take_next_xid(self) -> int:

@@ -4,16 +4,22 @@ Since ZooKeeper 3.6, they are persistent (addWatch) and need only one request. O
 refuse them, they are one-shot watches. These are set again after each change, before the change is reported, so that a
 listener who then reads misses nothing. Servers forget watches when a connection ends, even if the session continues.
 After a reconnect, all of them are restored with few requests, and every listener receives a GAP.
+
+A watch that would cost its server too much *rests*: it isn't set for a while, and regular GAPs make its listeners poll.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import defaultdict, deque
+import math
+import time
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import partial
+from itertools import chain
 from typing import Any, NamedTuple, Self
 
 from kazoo.exceptions import (
@@ -32,6 +38,8 @@ from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.zookeeper.paths import ancestors
+from zkdash.zookeeper.pauses import MIN_PAUSE_S, choose_pause_s
 from zkdash.zookeeper.protocol import INT, AddWatch, RemoveWatches, SetWatches2, WatchMode
 
 MAX_QUEUED_CHANGES = 256
@@ -44,6 +52,13 @@ MAX_REQUEST_BYTES = 64 * 1024
 WATCH_KIND_CHECK_INTERVAL_S = 10.0
 """How often to check whether a server whose version is unknown has turned out to support persistent watches."""
 RETRY_AFTER_REFUSAL_S = 2.0
+POLL_INTERVAL_S = 5.0
+MAX_CHILDREN_FOR_ONE_SHOT = 10_000
+"""Setting a one-shot watch on a znode's children lists them all, after each of their changes."""
+MAX_RECENT_EVENTS = 2000
+"""How many of the last events decide which watches are the busiest."""
+MIN_BUSY_SHARE = 0.1
+"""A watch with this share of the busiest one's events rests, too."""
 CONNECTION_ERRORS = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError)
 
 
@@ -64,14 +79,16 @@ KIND_BY_EVENT_TYPE = {kind.value: kind for kind in ChangeKind if kind is not Cha
 class _WatchState:
     has_data_watch: bool = False
     has_child_watch: bool = False
+    child_count: int = 0
     unreported_changes: list[ChangeKind] = field(default_factory=lambda: [ChangeKind.GAP])
 
 
 class OneShotWatches:
     """The one-shot watches set on the server, by path, and the changes that listeners haven't received yet."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: Any, on_too_many_children: Callable[[str], None]) -> None:
         self._client = client
+        self._on_too_many_children = on_too_many_children
         self._state_by_path: dict[str, _WatchState] = {}
 
     def is_armed(self, path: str) -> bool:
@@ -98,13 +115,17 @@ class OneShotWatches:
         while not (state.has_data_watch and state.has_child_watch):
             if not state.has_data_watch:
                 state.has_data_watch = True
-                if not await self._watch_existence(path):
+                if not await self._watch_existence(path, state):
                     state.has_child_watch = True  # its creation will be reported
                     continue
+            if state.child_count > MAX_CHILDREN_FOR_ONE_SHOT:
+                self.forget(path)
+                self._on_too_many_children(path)
+                break
             if not state.has_child_watch:
                 state.has_child_watch = True
                 try:
-                    await self._client.get_children_async(path, watch=_ignore_event)
+                    state.child_count = len(await self._client.get_children_async(path, watch=_ignore_event))
                 except NoNodeError:
                     state.has_data_watch = False
                 except NoAuthError:
@@ -112,12 +133,14 @@ class OneShotWatches:
         changes, state.unreported_changes = state.unreported_changes, []
         return changes
 
-    async def _watch_existence(self, path: str) -> bool:
+    async def _watch_existence(self, path: str, state: _WatchState) -> bool:
         """Set the watch on a znode's data, and return whether the znode exists."""
         try:
-            return await self._client.exists_async(path, watch=_ignore_event) is not None
+            stat = await self._client.exists_async(path, watch=_ignore_event)
         except NoAuthError:  # newer servers check the ACL here, too. The other paths must still be watched
             return True
+        state.child_count = 0 if stat is None else stat.numChildren
+        return stat is not None
 
     def forget(self, path: str) -> None:
         """Forget a path without listeners. Its watch stays on the server until it triggers, as 3.4 can't remove it."""
@@ -147,7 +170,7 @@ class Subscription:
     The first change is a GAP, sent when the watch is set. Read the data then; later changes keep it current. Another
     GAP follows after each reconnect, or if the listener was too slow. Without `recursive`, changes cover the znode and
     the names of its children (CHILDREN); with it, the whole subtree. If the server has no recursive watches,
-    or as long as its version is unknown, `shallow` is true.
+    or as long as its version is unknown, `shallow` is true. While the watch `is_resting`, there are only regular GAPs.
     """
 
     def __init__(
@@ -163,6 +186,9 @@ class Subscription:
         self._chroot_length = 0 if chroot == "/" else len(chroot)
         self.recursive = recursive
         self.shallow = False
+        self.is_resting = False
+        self.missed_since: float | None = None
+        """From when on (monotonic) changes were lost with a server's backlog. A listener that needs it resets it."""
         self._on_close: Callable[[Subscription], None] | None = on_close
         self._queue: deque[ZnodeChange] = deque()
         self._waiting_reader: asyncio.Future[None] | None = None
@@ -227,7 +253,12 @@ class Watches:
         self._client = client
         self._subscriptions_by_path: defaultdict[str, set[Subscription]] = defaultdict(set)
         self._server_mode_by_path: dict[str, WatchMode] = {}
-        self._one_shot_watches = OneShotWatches(client)
+        self._one_shot_watches = OneShotWatches(client, partial(self._rest, duration_s=MIN_PAUSE_S))
+        self._recent_event_paths: deque[str] = deque(maxlen=MAX_RECENT_EVENTS)
+        self._rest_ends_at_by_path: dict[str, float] = {}
+        self._last_rest_s = 0.0
+        self._last_rest_ends_at = -math.inf
+        self._poll_timer: asyncio.TimerHandle | None = None
         self._uses_persistent_watches = True
         self._kind_chosen_for_connection = 0
         self._choose_kind_timer: asyncio.TimerHandle | None = None
@@ -246,7 +277,8 @@ class Watches:
         self._subscriptions_by_path[path].add(subscription)
 
         has_persistent_watch = self._server_mode_by_path.get(path) is self._get_needed_mode(path)
-        if has_persistent_watch or self._one_shot_watches.is_armed(path):
+        subscription.is_resting = path in self._rest_ends_at_by_path
+        if has_persistent_watch or self._one_shot_watches.is_armed(path) or subscription.is_resting:
             # The first GAP tells a subscriber to read. It's otherwise sent when the watch has been set.
             subscription.shallow = recursive and not self._uses_persistent_watches
             subscription.report_gap()
@@ -257,8 +289,9 @@ class Watches:
         """Close every subscription. The server removes the watches when the session ends."""
         if self._update_task is not None:
             self._update_task.cancel()
-        if self._choose_kind_timer is not None:
-            self._choose_kind_timer.cancel()
+        for timer in (self._choose_kind_timer, self._poll_timer):
+            if timer is not None:
+                timer.cancel()
         for subscriptions in list(self._subscriptions_by_path.values()):
             for subscription in list(subscriptions):
                 subscription.close()
@@ -269,6 +302,7 @@ class Watches:
         if kind is None or not self._subscriptions_by_path:
             return
 
+        self._recent_event_paths.append(event.path)
         if not self._uses_persistent_watches:
             if event.path in self._subscriptions_by_path and self._one_shot_watches.note_triggered(event.path, kind):
                 self._schedule_update()
@@ -320,6 +354,62 @@ class Watches:
         self._one_shot_watches.clear()
         if state == KazooState.CONNECTED:
             self._schedule_update()
+
+    # Resting
+
+    def rest_busiest(self, missed_s: float) -> None:
+        """Let the watches rest whose events have piled up. The connection calls this before it hangs up.
+
+        All listeners then miss the changes of the last `missed_s`.
+        """
+        for subscription in chain.from_iterable(self._subscriptions_by_path.values()):
+            subscription.missed_since = subscription.missed_since or time.monotonic() - missed_s
+
+        now = asyncio.get_running_loop().time()
+        self._last_rest_s = choose_pause_s(self._last_rest_s, now - self._last_rest_ends_at)
+        self._last_rest_ends_at = now + self._last_rest_s
+        for path in self._find_busiest():
+            details = {"server": self._client.connection.address.server, "path": path, "seconds": self._last_rest_s}
+            L.warning("Znodes change faster than zkdash can receive their watch events. Pausing.", struct_data=details)
+            self._rest(path, self._last_rest_s)
+
+    def _find_busiest(self) -> list[str]:
+        count_by_watch: Counter[str] = Counter()
+        for event_path, event_count in Counter(self._recent_event_paths).items():
+            for path in (event_path, *ancestors(event_path)):
+                mode = self._server_mode_by_path.get(path)
+                if mode is WatchMode.PERSISTENT_RECURSIVE or (mode is not None and path == event_path):
+                    count_by_watch[path] += event_count
+        self._recent_event_paths.clear()
+
+        min_count = MIN_BUSY_SHARE * max(count_by_watch.values(), default=0)
+        return [path for path, event_count in count_by_watch.items() if event_count >= min_count]
+
+    def _rest(self, path: str, duration_s: float) -> None:
+        self._rest_ends_at_by_path[path] = asyncio.get_running_loop().time() + duration_s
+        for subscription in self._subscriptions_by_path.get(path, ()):
+            subscription.is_resting = True
+            subscription.report_gap()
+        if self._poll_timer is None:
+            self._poll_timer = asyncio.get_running_loop().call_later(POLL_INTERVAL_S, self._poll_resting)
+
+    def _poll_resting(self) -> None:
+        """Make the listeners of resting watches read, and set those watches again whose rest is over."""
+        now = asyncio.get_running_loop().time()
+        for path, ends_at in list(self._rest_ends_at_by_path.items()):
+            if now < ends_at:
+                for subscription in self._subscriptions_by_path.get(path, ()):
+                    subscription.report_gap()
+            else:
+                del self._rest_ends_at_by_path[path]
+                self._schedule_update()
+
+        self._poll_timer = None
+        if self._rest_ends_at_by_path:
+            self._poll_timer = asyncio.get_running_loop().call_later(POLL_INTERVAL_S, self._poll_resting)
+
+    def _list_paths_to_watch(self) -> list[str]:
+        return [path for path in self._subscriptions_by_path if path not in self._rest_ends_at_by_path]
 
     # Setting and removing watches on the server
 
@@ -383,7 +473,7 @@ class Watches:
 
     async def _update_persistent_watches(self, connection_number: int) -> bool:
         """Send the next request to add or remove watches. Return False if there is nothing to do."""
-        needed_modes = {path: self._get_needed_mode(path) for path in self._subscriptions_by_path}
+        needed_modes = {path: self._get_needed_mode(path) for path in self._list_paths_to_watch()}
         for path, mode in self._server_mode_by_path.items():
             if needed_modes.get(path) is not mode:
                 del self._server_mode_by_path[path]
@@ -402,6 +492,7 @@ class Watches:
             for path in new_modes:
                 for subscription in self._subscriptions_by_path.get(path, ()):
                     subscription.shallow = False
+                    subscription.is_resting = False
                     subscription.report_gap()
         return True
 
@@ -420,13 +511,14 @@ class Watches:
         return bool(self._client.connected and self._client.connection.connection_number == connection_number)
 
     async def _rearm_one_shot_watch(self, connection_number: int) -> bool:
-        path = next((path for path in self._subscriptions_by_path if not self._one_shot_watches.is_armed(path)), None)
+        path = next((path for path in self._list_paths_to_watch() if not self._one_shot_watches.is_armed(path)), None)
         if path is None:
             return False
         changes = await self._one_shot_watches.arm(path)
         if self._is_still_connected(connection_number):
             for subscription in self._subscriptions_by_path.get(path, ()):
                 subscription.shallow = subscription.recursive
+                subscription.is_resting = path in self._rest_ends_at_by_path
                 for kind in changes:
                     subscription.queue_change(ZnodeChange(kind, path))
         return True

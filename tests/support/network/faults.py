@@ -57,6 +57,7 @@ class Proxy:
         self.swallowed = 0
         self._mode = ProxyMode.PASS if target else ProxyMode.SWALLOW
         self._delay_s = 0.0
+        self._bytes_per_s = 0
         self._listener: asyncio.Server | None = None
         self._links: set[_Link] = set()
 
@@ -94,6 +95,10 @@ class Proxy:
     def delay(self, seconds: float) -> None:
         """Delay all data in both directions by this time."""
         self._delay_s = seconds
+
+    def throttle(self, bytes_per_s: int) -> None:
+        """Limit each direction of each connection to this rate. What doesn't fit waits at its sender."""
+        self._bytes_per_s = bytes_per_s
 
     def __enter__(self) -> Self:
         return self.start()
@@ -151,6 +156,8 @@ class Proxy:
     async def _write(self, writer: asyncio.StreamWriter, chunk: bytes) -> None:
         if self._delay_s:
             await asyncio.sleep(self._delay_s)
+        if self._bytes_per_s:
+            await asyncio.sleep(len(chunk) / self._bytes_per_s)
         if self._mode is not ProxyMode.PASS:
             self.swallowed += len(chunk)
             return

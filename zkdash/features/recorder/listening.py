@@ -58,6 +58,7 @@ from zkdash.zookeeper.observer import (
     is_recent,
     listen,
 )
+from zkdash.zookeeper.pauses import KEPT_UP_S, choose_pause_s
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -68,11 +69,6 @@ MIN_RECONNECT_DELAY_S = 0.25
 MAX_RECONNECT_DELAY_S = 60.0
 """The first and the longest delay before listening again. It doubles until a connection is stable."""
 STABLE_CONNECTION_S = 60.0
-MIN_PAUSE_S = 30.0
-MAX_PAUSE_S = 3600.0
-"""The first and the longest pause after listening has burdened a server."""
-KEPT_UP_S = 600.0
-"""After listening for so long, the next pause is the first one again."""
 MAX_MISSED_JOINS = 3
 """For how many attempts in a row a server may begin to send a snapshot. After an election, one or two are normal."""
 MAX_QUEUED_BYTES = 32 * 1024 * 1024
@@ -95,13 +91,6 @@ class _RepeatedWrite(NamedTuple):
 
     last_write: ZnodeWrite
     write_count: int
-
-
-def choose_pause_s(last_pause_s: float, listened_s: float) -> float:
-    """Return how long not to listen, after an attempt that has burdened a server. `last_pause_s` is 0 at first."""
-    if listened_s >= KEPT_UP_S:
-        return MIN_PAUSE_S
-    return min(max(2 * last_pause_s, MIN_PAUSE_S), MAX_PAUSE_S)
 
 
 class ListeningRecorder(Recorder):

@@ -57,6 +57,8 @@ MEMBER_CHANGE_DELAY_S = 1.0
 """How long to wait after a member has left, joined or taken over, because the rest reacts to it, too."""
 PAUSE_FACTOR = 5.0
 """While something is wrong, wait this many times as long as the last read took, and at least FIRST_READ_DELAY_S."""
+MIN_PAUSE_FACTOR = 2.0
+"""Whatever asks for the next read, it waits this many times as long as the last one took, also if that failed."""
 MAX_WATCHES_PER_APPLICATION = 200
 INTERVAL_WHILE_VIEWED_S = 10.0
 """How often to look for new applications in a cluster while somebody is viewing one of its applications."""
@@ -76,6 +78,7 @@ class _ClusterState:
     applications: ClusterApplications = field(default_factory=ClusterApplications)
     last_read_at: float = LONG_AGO
     read_duration_s: float = 0.0
+    pause_ends_at: float = LONG_AGO
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     too_wide_paths: set[str] = field(default_factory=set)
     last_search: LastSearch = field(default_factory=LastSearch)
@@ -83,6 +86,11 @@ class _ClusterState:
     """By application key."""
     member_watches: dict[str, Subscription] = field(default_factory=dict)
     """The watches of the znodes that show which members and leaders are alive, by path."""
+
+    def needs_read(self, max_age_s: float) -> bool:
+        """Return whether the last read is older, and long enough ago for what it cost."""
+        now = time.monotonic()
+        return now - self.last_read_at > max_age_s and now >= self.pause_ends_at
 
     def set_member_watches(self, container: ClusterContainer, member_paths: set[str]) -> None:
         """Watch these znodes, and no others any more."""
@@ -160,7 +168,7 @@ class ApplicationService(Service):
     def start_refresh_if_older(self, cluster: str, max_age_s: float) -> bool:
         """Like `refresh_if_older`, in the background. Returns whether the data is older."""
         state = self._states_by_cluster.get(cluster)
-        if state is not None and time.monotonic() - state.last_read_at <= max_age_s:
+        if state is not None and not state.needs_read(max_age_s):
             return False
         if cluster not in self._requested_read_by_cluster:
             read = asyncio.create_task(self._refresh_and_log_errors(cluster, max_age_s))
@@ -196,7 +204,11 @@ class ApplicationService(Service):
     def _forget_readings(self, cluster: str, state: _ClusterState) -> _ClusterState:
         """They may have values that are masked now. A read that is under way ends in the old state."""
         self._states_by_cluster[cluster] = replace(
-            state, applications=ClusterApplications(), next_read_at=LONG_AGO, last_read_at=LONG_AGO
+            state,
+            applications=ClusterApplications(),
+            next_read_at=LONG_AGO,
+            last_read_at=LONG_AGO,
+            pause_ends_at=LONG_AGO,
         )
         for key, watcher in self._watchers.items():
             if key.cluster == cluster:
@@ -266,7 +278,7 @@ class ApplicationService(Service):
         interval_s = container.config.applications_every_s
         if not interval_s or not container.is_connected():
             return
-        if state.next_read_at <= now and container.name not in self._running_read_by_cluster:
+        if max(state.next_read_at, state.pause_ends_at) <= now and container.name not in self._running_read_by_cluster:
             read = self._read_and_reschedule(container.name, state, interval_s=interval_s, slots=slots)
             self._running_read_by_cluster[container.name] = asyncio.create_task(read)
 
@@ -304,6 +316,7 @@ class ApplicationService(Service):
         def finish(applications: ClusterApplications) -> None:
             state.last_read_at = time.monotonic()
             state.read_duration_s = state.last_read_at - started_at
+            state.pause_ends_at = state.last_read_at + MIN_PAUSE_FACTOR * state.read_duration_s
             self._store_and_publish(container, state, applications)
 
         try:

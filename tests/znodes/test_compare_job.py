@@ -25,6 +25,7 @@ async def compare(left: WalkedZnode, right: WalkedZnode, children: list[str]) ->
     """Compare two znodes, and return the result in the API and on the page."""
     reads = SimpleNamespace(children=AsyncMock(return_value=[children]))
     cluster: Any = SimpleNamespace(name="prod", label="prod", hides_a_child=lambda _: False, bulk=lambda **_: reads)
+    cluster.is_huge = lambda _: False
     query = CompareQuery(Subtree(cluster, left.path), Subtree(cluster, right.path), IgnoreRules())
     job = query.create_job()
     await job._compare_znodes("/", left, right)

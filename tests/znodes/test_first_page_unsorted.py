@@ -38,6 +38,9 @@ class Cluster:
         self.stats += 1
         return self.its_stat()
 
+    def is_huge(self, child_count):
+        return False
+
     def its_stat(self) -> ZnodeStat:
         return ZnodeStat(1, 1, 0, 0, 0, self.version, 0, 0, 0, len(self.names), self.version)
 
@@ -64,7 +67,7 @@ async def test_the_next_page_comes_from_the_list_that_the_first_one_read() -> No
 
 async def test_recent_stat_is_not_read_again() -> None:
     cluster, reader = Cluster(MAX_SORTED_IMMEDIATELY + 1), ChildrenReader()
-    await reader.page(cluster, "/a")
+    await reader.page(cluster, "/a", known_stat=cluster.its_stat())
     await reader.page(cluster, "/a", "n000199", known_stat=cluster.its_stat())
     await reader.read_names(cluster, "/a", cluster.its_stat())
     assert (cluster.lists, cluster.stats) == (1, 0)

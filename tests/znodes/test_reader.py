@@ -26,6 +26,7 @@ class Cluster:
         self.name = self.label = "prod"
         self.config = ClusterConfig("prod", (("127.0.0.1", 1),))
         self.members = SimpleNamespace(targets=())
+        self.max_unasked_children = 100
         self.asked: list[str] = []
 
     async def stat(self, path: str) -> ZnodeStat | None:

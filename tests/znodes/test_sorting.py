@@ -72,6 +72,9 @@ async def test_too_many_children_are_sorted_by_name_only_with_a_reason(monkeypat
         async def read_names(self, *_: object) -> tuple[tuple[str, ...], ZnodeStat]:
             return ("a", "b", "c"), ZnodeStat(1, 1, 1, 1, 0, 0, 0, 0, 0, 3, 1)
 
+        def find_listing_time(self, *_):
+            return None
+
     async def no_looks(*_: Any) -> dict[str, Any]:
         return {}
 

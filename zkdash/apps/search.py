@@ -17,9 +17,10 @@ from dataclasses import dataclass, replace
 from kazoo.exceptions import NoAuthError
 
 from zkdash.apps.application import Application, ApplicationType, ChildNames, Signature, Subtree
+from zkdash.apps.coverage import is_within_any
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.znodes.stat import SEQUENTIAL
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import HugeList, paths
 from zkdash.zookeeper.bulk_reads import BulkReads, ChildrenAnswer
 
 L = get_logger(__name__)
@@ -43,12 +44,13 @@ class SearchResult:
     """The applications found in a cluster.
 
     `complete` is False if it has more znodes than were searched, or if a plugin failed to look at some.
-    zkdash has no permission to list the `denied_paths`.
+    zkdash has no permission to list the `denied_paths`, and the `wide_paths` have too many children.
     """
 
     applications: tuple[Application, ...]
     complete: bool
     denied_paths: frozenset[str] = frozenset()
+    wide_paths: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,15 +138,15 @@ def add_known_applications(search: SearchResult, known: Iterable[Application]) -
         if new is None:
             applications_by_key[old.key] = replace(old, is_recognised=False)
         elif old.type.is_one_per_cluster:
-            old_subtrees = [place for place in old.places if old.type.lasting or _is_denied(place.path, search)]
+            old_subtrees = [place for place in old.places if old.type.lasting or _is_unsearched(place.path, search)]
             subtree_by_path = {subtree.path: subtree for subtree in (*old_subtrees, *new.places)}
             merged_subtrees = tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
             applications_by_key[old.key] = replace(new, places=merged_subtrees)
     return list(applications_by_key.values())
 
 
-def _is_denied(path: str, search: SearchResult) -> bool:
-    return bool(search.denied_paths) and not search.denied_paths.isdisjoint((path, *paths.ancestors(path)))
+def _is_unsearched(path: str, search: SearchResult) -> bool:
+    return is_within_any(path, search.denied_paths) or is_within_any(path, search.wide_paths)
 
 
 class _Search:
@@ -164,6 +166,7 @@ class _Search:
         self._too_wide_paths = too_wide
         self._child_names = ChildNames()
         self._denied_paths: set[str] = set()
+        self._huge_paths: set[str] = set()
         self._depth = 0
         self._shallow_listing_count = 0
         self._has_skipped_children = False
@@ -190,7 +193,11 @@ class _Search:
         for path, listing in zip(self.paths_to_list, listings, strict=True):
             if isinstance(listing, NoAuthError):
                 self._denied_paths.add(path)
+            elif isinstance(listing, HugeList):
+                self._huge_paths.add(path)
         self._depth += 1
+        if not self._huge_paths.isdisjoint(self._deep_search_paths):
+            self._is_deep_search_complete = False
         self._too_wide_paths.update(
             path
             for path in self.paths_to_list
@@ -305,8 +312,12 @@ class _Search:
                 applications.append(Application(match.type, root=path, places=(match.subtree,)))
 
         applications += [self._merge_matches(matches) for matches in matches_to_merge_by_type.values()]
+        wide_paths = frozenset([*self._huge_paths, *filter(self._child_names.exists, self._too_wide_paths)])
         return SearchResult(
-            tuple(applications), complete=self._has_searched_everything(), denied_paths=frozenset(self._denied_paths)
+            tuple(applications),
+            complete=self._is_within_limits() and not wide_paths and not self.has_failed_signature,
+            denied_paths=frozenset(self._denied_paths),
+            wide_paths=wide_paths,
         )
 
     def _merge_matches(self, matches: Sequence[_Match]) -> Application:
@@ -320,13 +331,9 @@ class _Search:
             complete=not needs_deep_search or self._is_deep_search_complete,
         )
 
-    def _has_searched_everything(self) -> bool:
+    def _is_within_limits(self) -> bool:
         has_reached_listing_limit = self._shallow_listing_count >= MAX_LISTED_IN_SHALLOW_SEARCH
-        if self._has_skipped_children or has_reached_listing_limit or not self._is_deep_search_complete:
-            return False
-        if self.has_failed_signature:
-            return False
-        return not any(self._child_names.exists(path) for path in self._too_wide_paths)
+        return self._is_deep_search_complete and not self._has_skipped_children and not has_reached_listing_limit
 
 
 def _is_inside_application(path: str, application_roots: Mapping[str, Subtree]) -> bool:

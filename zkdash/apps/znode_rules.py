@@ -32,7 +32,7 @@ from zkdash.rules.engine import RuleEngine, RuleTracker
 from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, SettingsLookup
 from zkdash.rules.rule import UNKNOWN, Evaluation
 from zkdash.store.keys import fit_key, is_shortened
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import HUGE_LIST, paths
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -99,6 +99,8 @@ def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
         unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
     patterns = rule.path.split("/")
     needed = [path for path in unreadable if all(map(fnmatch.fnmatchcase, path.rstrip("/").split("/"), patterns))]
+    if huge := [path for path in needed if snapshot.listing_errors.get(path) == HUGE_LIST]:
+        return f"{min(huge)} has {HUGE_LIST}. To alert on their number, use that path with the condition children > N."
     return f"zkdash can't read {listed(sorted(needed), _MAX_NAMED_ZNODES + 1)}." if needed else ""
 
 

@@ -145,7 +145,7 @@ async def _export_live_tree(
 ) -> None:
     full_access = EVERYTHING
     async with temporary_container(config) as connected_cluster:
-        reader = ClusterReader(connected_cluster, full_access, masking).bulk()
+        reader = ClusterReader(connected_cluster, full_access, masking).bulk(whole=True)
         walk = TreeWalk(reader, export_options.path, data=True, acls=export_options.acl)
         replacements = Replacements()
         try:

@@ -85,7 +85,7 @@ def _describe_failed_connection(config: ClusterConfig, error: ClusterUnavailable
 
 async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) -> ConnectionTest:
     try:
-        children, _stat = await container.children("/")  # relative to the cluster's path
+        _value, stat = await container.data("/")  # relative to the cluster's path
     except NoNodeError:
         problem = f"{config.path} doesn't exist in this cluster. zkdash never creates it: check the path."
     except NoAuthError:
@@ -94,7 +94,7 @@ async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) 
     except (KazooException, ClusterUnavailable, OSError) as error:
         problem = f"{config.path} can't be read: {error or type(error).__name__}."
     else:
-        finding = f"{config.path} has {len(children):,} {'child' if len(children) == 1 else 'children'}."
+        finding = f"{config.path} has {stat.numChildren:,} {'child' if stat.numChildren == 1 else 'children'}."
         return ConnectionTest(config, found=(finding,))
     return ConnectionTest(config, problems=(problem,), help_path=CONNECTING_HELP)
 

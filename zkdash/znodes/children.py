@@ -14,6 +14,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.services import Service
+from zkdash.znodes.huge_lists import HugeLists
 from zkdash.znodes.pages import (
     PAGE_SIZE,
     ChildrenQuery,
@@ -21,6 +22,7 @@ from zkdash.znodes.pages import (
     Page,
     Sort,
     Version,
+    build_unlisted_page,
     compile_filter,
     find_page_after,
     find_page_around,
@@ -31,7 +33,7 @@ from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.sorting import Sorter, Sorting, SortingProgress, UnsortedChildren
 from zkdash.znodes.stat import ZnodeSummary, decoded_url, summarise_znode
-from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
+from zkdash.zookeeper import ClusterUnavailable, HugeList, InvalidPath, paths
 from zkdash.zookeeper.bulk_reads import StatsOfPaths
 from zkdash.zookeeper.reply_timeout import ReplyTimedOut
 
@@ -107,7 +109,11 @@ class ChildrenLister(Service):
             )
             return ChildrenPage(page)
 
-        names, stat = await self.reader.read_names(cluster, path, known_stat)
+        try:
+            names, stat = await self.reader.read_names(cluster, path, known_stat)
+        except HugeList as huge:
+            return ChildrenPage(build_unlisted_page(huge.child_count))
+
         try:
             matching_names = await _filter_names(names, query)
         except BadPattern as error:
@@ -116,7 +122,8 @@ class ChildrenLister(Service):
             listing = await self._sort_children(
                 cluster, path, query, names=matching_names, version=_to_version(stat), limit=limit
             )
-        return replace(listing, page=replace(listing.page, total=len(names)))
+        listed_at = self.reader.find_listing_time(cluster, path, stat)
+        return replace(listing, page=replace(listing.page, total=len(names), listed_at=listed_at))
 
     async def _sort_children(
         self,
@@ -256,21 +263,34 @@ class TreeLevel:
 
 
 class ChildrenReader:
-    """Reads pages of children, and caches the sorted names for a short time."""
+    """Reads pages of children, and caches the sorted names for a short time. Only `read_if_huge` reads a huge list."""
 
     def __init__(self, cache: ListingCache | None = None) -> None:
         self.cache = cache if cache is not None else ListingCache()
         self._unsorted_by_key: dict[Hashable, UnsortedChildren] = {}
+        self._huge_lists = HugeLists()
+
+    async def read_if_huge(self, cluster: ClusterReader, path: str) -> ZnodeStat:
+        """Read a huge list for the other methods, because somebody has asked for it. Returns the znode's stat."""
+        stat = await _read_stat(cluster, path)
+        if cluster.is_huge(stat.numChildren):
+            await self._huge_lists.read(cluster, path, stat)
+        return stat
+
+    def find_listing_time(self, cluster: ClusterReader, path: str, stat: ZnodeStat) -> int | None:
+        """Return when a huge list was read (UTC ms); None for other lists, which are always current."""
+        kept = self._huge_lists.find(cluster, path, stat) if cluster.is_huge(stat.numChildren) else None
+        return None if kept is None else kept.listed_at
 
     async def read_names(
         self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...], ZnodeStat]:
         """Return all children of a znode, sorted by name, and its stat. Raises NoNodeError, NoAuthError,
-        ClusterUnavailable.
+        ClusterUnavailable and HugeList.
 
-        `known_stat` is its stat, if it has just been read. Checking the cache then needs no request.
+        `known_stat` is its stat, if it has just been read. That saves a request.
         """
-        names, stat = await self._read_children(cluster, path, known_stat)
+        names, stat = await self._read_children(cluster, path, known_stat or await _read_stat(cluster, path))
         if isinstance(names, UnsortedChildren):
             names = await names.wait_until_sorted()
         return names, stat
@@ -288,34 +308,43 @@ class ChildrenReader:
     ) -> tuple[Page, ZnodeStat]:
         """Return a page of a znode's children like `find_page_after`, and its stat.
 
-        See `read_names` for `known_stat` and the exceptions. With very many children, the first page doesn't wait until
-        all of them are sorted.
+        See `read_names` for `known_stat` and the exceptions, but a huge list makes an unlisted page. With very many
+        children, the first page doesn't wait until all of them are sorted.
         """
-        children, stat = await self._read_children(cluster, path, known_stat)
+        stat = known_stat or await _read_stat(cluster, path)
+        try:
+            children, stat = await self._read_children(cluster, path, stat)
+        except HugeList as huge:
+            return build_unlisted_page(huge.child_count), stat
+
         if isinstance(children, UnsortedChildren):
             if not (after or prefix):
                 return await children.select_first_page(limit), stat
             children = await children.wait_until_sorted()
-        return find_page_after(children if by_code_point else sort_naturally(children), after, limit, prefix), stat
+        page = find_page_after(children if by_code_point else sort_naturally(children), after, limit, prefix)
+        return replace(page, listed_at=self.find_listing_time(cluster, path, stat)), stat
 
     async def stop(self) -> None:
-        """Cancel all sorting."""
+        """Cancel all reading and sorting."""
+        await self._huge_lists.stop()
         await asyncio.gather(*(unsorted.stop() for unsorted in self._unsorted_by_key.values()))
 
     async def _read_children(
-        self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
+        self, cluster: ClusterReader, path: str, stat: ZnodeStat
     ) -> tuple[tuple[str, ...] | UnsortedChildren, ZnodeStat]:
         """Return the sorted names, from the cache if it's still valid. With very many, sorting may be in progress."""
+        if cluster.is_huge(stat.numChildren):
+            kept = self._huge_lists.find(cluster, path, stat)
+            if kept is None:
+                raise HugeList(stat.numChildren)
+            return kept.names, kept.stat
+
         key = (cluster.key, path)
-        if key in self.cache or key in self._unsorted_by_key:
-            stat = known_stat or await cluster.stat(path)
-            if stat is None:
-                raise NoNodeError
-            unsorted = self._unsorted_by_key.get(key)
-            if unsorted is not None and unsorted.version == _to_version(stat):
-                return unsorted, stat
-            if (cached := self.cache.get(key, _to_version(stat))) is not None:
-                return cached, stat
+        unsorted = self._unsorted_by_key.get(key)
+        if unsorted is not None and unsorted.version == _to_version(stat):
+            return unsorted, stat
+        if (cached := self.cache.get(key, _to_version(stat))) is not None:
+            return cached, stat
 
         names, stat = await cluster.children(path)
         if len(names) > MAX_SORTED_IMMEDIATELY:
@@ -354,10 +383,17 @@ class ChildrenReader:
 
     async def _read_level_around_child(self, cluster: ClusterReader, path: str, child_name: str) -> TreeLevel:
         try:
-            names, _ = await self.read_names(cluster, path)
+            names, stat = await self.read_names(cluster, path)
         except NoAuthError:
             return TreeLevel(path, find_page_after((child_name,)), is_readable=False)
-        return TreeLevel(path, find_page_around(sort_naturally(names), child_name))
+        except HugeList as huge:
+            return TreeLevel(path, build_unlisted_page(huge.child_count, (child_name,)))
+
+        page = find_page_around(sort_naturally(names), child_name)
+        listed_at = self.find_listing_time(cluster, path, stat)
+        if listed_at is not None and child_name not in page.names:  # it's newer than the list
+            page = replace(page, names=tuple(sorted((*page.names, child_name))))
+        return TreeLevel(path, replace(page, listed_at=listed_at))
 
     async def find_existing_ancestor(self, cluster: ClusterReader, path: str) -> str:
         """Return the lowest existing ancestor of a missing znode, with about log2(depth) requests."""
@@ -371,6 +407,13 @@ class ChildrenReader:
             else:
                 existing_index = middle
         return ancestors[existing_index] if ancestors else "/"
+
+
+async def _read_stat(cluster: ClusterReader, path: str) -> ZnodeStat:
+    stat = await cluster.stat(path)
+    if stat is None:
+        raise NoNodeError
+    return stat
 
 
 def _select_lowest_levels(levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:

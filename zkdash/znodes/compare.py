@@ -80,6 +80,7 @@ class CompareSide(ReadSubtree):
         self.read_count = before_resuming.read_count + self.walk.seen
         self.denied = before_resuming.denied + self.walk.denied
         self.too_large = before_resuming.too_large + self.walk.too_large
+        self.huge_lists = before_resuming.huge_lists | self.walk.huge_lists
         self.gone = before_resuming.gone + self.walk.gone
 
     def to_absolute_path(self, relative_path: str) -> str:
@@ -172,10 +173,7 @@ class CompareJob(Job):
 
     def _reset_sides(self) -> None:
         self.left, self.right = (CompareSide(cluster, root) for cluster, root in self._subtrees)
-
-    @property
-    def parts(self) -> tuple[CompareSide, CompareSide]:
-        return self.left, self.right
+        self.parts = (self.left, self.right)
 
     @property
     def can_recover(self) -> bool:
@@ -213,7 +211,7 @@ class CompareJob(Job):
         self.notify_viewers()
 
     async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
-        reads = side.cluster.bulk()
+        reads = side.cluster.bulk(whole=self.reads_huge_lists)
         resume_after = side.to_absolute_path(self._last_compared_path) if self._last_compared_path else ""
         before_resuming = replace(side)
         side.phase = Phase.RUNNING
@@ -254,6 +252,8 @@ class CompareJob(Job):
         if left.read_error or right.read_error:
             self._add_unreadable(path, left, right)
             return
+        if self._skips_children(self.left, left) or self._skips_children(self.right, right):
+            self._skipped_subtree = path  # the other side's children would look as if they had been added
 
         if changes := await self._find_changes(left, right):
             self.counts.changed += 1
@@ -262,6 +262,9 @@ class CompareJob(Job):
             self.counts.same += 1
         if list_applied_rules(left.value) or list_applied_rules(right.value):
             self.counts.masked += 1
+
+    def _skips_children(self, side: CompareSide, znode: WalkedZnode) -> bool:
+        return not self.reads_huge_lists and znode.stat is not None and side.cluster.is_huge(znode.stat.numChildren)
 
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
         if any(matches(path) for matches in self._ignored_path_matchers):

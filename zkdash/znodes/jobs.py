@@ -8,7 +8,7 @@ import enum
 import tempfile
 from abc import ABC, abstractmethod
 from array import array
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
@@ -21,7 +21,7 @@ from zkdash.common.events import State
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Version, add_task
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply
+from zkdash.zookeeper import ClusterUnavailable, HugeList, InvalidPath, InvalidReply
 from zkdash.zookeeper.crawl import Batch, CrawlProgress, CrawlStopped
 from zkdash.zookeeper.frontier import Frontier
 
@@ -58,10 +58,12 @@ class Job(Version, ABC):
 
     def __init__(self) -> None:
         super().__init__()
+        self.parts: Sequence[ReadSubtree] = ()
         self.phase = Phase.WAITING
         self.trouble = ""
         self.began_at = now_ms()
         self.ended_at: int | None = None
+        self.reads_huge_lists = False
         self.viewers = 0
         self.was_abandoned = False
         self.stop_after_last_viewer = False
@@ -77,6 +79,11 @@ class Job(Version, ABC):
     def can_recover(self) -> bool:
         """Whether the job failed and can now continue because the cause has been resolved."""
         return False
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it certainly leaves out no huge list."""
+        return self.reads_huge_lists or (self.phase is Phase.DONE and not any(part.huge_lists for part in self.parts))
 
     @abstractmethod
     def close(self) -> None:
@@ -134,6 +141,13 @@ class Job(Version, ABC):
 
 
 J = TypeVar("J", bound=Job)
+
+
+def create_with_huge_lists(create_job: Callable[[], J]) -> J:
+    """Create a job that reads the whole tree, because somebody has asked for that."""
+    job = create_job()
+    job.reads_huge_lists = True
+    return job
 
 
 class Jobs:
@@ -284,6 +298,8 @@ class ReadSubtree:
     waits: bool = False
     denied: int = 0
     too_large: int = 0
+    huge_lists: dict[str, int] = field(default_factory=dict)
+    """The number of children of each znode that wasn't listed. If some may be hidden, there are at least so many."""
 
     @property
     def name(self) -> str:
@@ -340,7 +356,7 @@ class CrawlJob(Job):
         super().__init__()
         self.root = root
         self._reads_data = data
-        self.parts = tuple(ClusterCrawl(cluster, root) for cluster in clusters)
+        self.parts: Sequence[ClusterCrawl] = tuple(ClusterCrawl(cluster, root) for cluster in clusters)
 
     @property
     def can_recover(self) -> bool:
@@ -401,7 +417,9 @@ class CrawlJob(Job):
         if crawl.frontier is None:
             crawl.frontier = crawl.cluster.create_frontier(self.root, data=self._reads_data)
 
-        batches = crawl.cluster.crawl(self.root, data=self._reads_data, resume=crawl.frontier)
+        batches = crawl.cluster.crawl(
+            self.root, data=self._reads_data, resume=crawl.frontier, whole=self.reads_huge_lists
+        )
         async with contextlib.aclosing(batches):
             async for batch in batches:
                 await self._on_batch(crawl, batch)
@@ -423,9 +441,13 @@ class CrawlJob(Job):
         if is_first_batch and not batch.paths:
             self._raise_if_root_is_unreadable(batch)
 
-        denied_count = sum(isinstance(error, NoAuthError) for _, error in batch.failed)
-        crawl.denied += denied_count
-        crawl.too_large += len(batch.failed) - denied_count
+        for path, error in batch.failed:
+            if isinstance(error, NoAuthError):
+                crawl.denied += 1
+            elif isinstance(error, HugeList):
+                crawl.huge_lists[path] = error.child_count
+            else:
+                crawl.too_large += 1
         if batch.paths:
             crawl.at = batch.paths[-1]
             await self.process_batch(crawl, batch)

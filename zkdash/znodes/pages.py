@@ -137,6 +137,8 @@ class Page:
     `start` is the number of matching children before `names[0]`. `matching` and `total` are the numbers of matching and
     of all children. `next` is the name after which the next page starts, None on the last page. `previous` is the same
     for the previous page, None on the first and "" on the second.
+
+    A huge list either `is_unlisted`, or is shown as it was `listed_at` (UTC ms).
     """
 
     names: tuple[str, ...]
@@ -145,6 +147,8 @@ class Page:
     total: int
     next: str | None
     previous: str | None
+    is_unlisted: bool = False
+    listed_at: int | None = None
 
     @property
     def end(self) -> int:
@@ -225,6 +229,13 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
         total=total,
         next=page_names[-1] if page_names and page_end < matches_end else None,
         previous=previous_after,
+    )
+
+
+def build_unlisted_page(child_count: int, known_names: tuple[str, ...] = ()) -> Page:
+    """Return the page of a huge list that nobody has asked for."""
+    return Page(
+        known_names, start=0, matching=child_count, total=child_count, next=None, previous=None, is_unlisted=True
     )
 
 

@@ -20,7 +20,7 @@ from kazoo.security import ACL
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.cache import MASKING_CACHE, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules, compile_rules
-from zkdash.zookeeper import ClusterUnavailable, paths
+from zkdash.zookeeper import ClusterUnavailable, HugeList, paths
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.bulk_reads import (
     NO_STATS,
@@ -195,18 +195,27 @@ class ClusterReader:
         return masked_value, await self._with_visible_child_count(path, with_masked_size(stat, masked_value))
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
-        """Return the names of a znode's visible children, unordered, and its stat."""
+        """Return the names of a znode's visible children, unordered, and its stat. Ask `is_huge` first."""
         await self._raise_if_hidden(path)
+        if not self.may_see(path) and await self._has_huge_list(path):
+            return await self._find_granted_children(path)
         names, stat = await self._cluster.children(path)
         names = self._select_listed_names(path, names)
         return names, self._hide_size(stat._replace(numChildren=len(names)))
 
+    def is_huge(self, child_count: int) -> bool:
+        """Return whether so many children are only listed if somebody asks for it, knowing their number."""
+        return child_count > self._cluster.max_unasked_children
+
     async def exists(self, path: str) -> bool:
         """Return whether a visible znode exists, even one that zkdash may not read."""
+        return await self._exists_on_server(path) and self.may_list(path)
+
+    async def _exists_on_server(self, path: str) -> bool:
         try:
-            return await self._cluster.stat(path) is not None and self.may_list(path)
+            return await self._cluster.stat(path) is not None
         except NoAuthError:  # from 3.8.4 and 3.9.2 on, a stat needs the permission to read
-            return self.may_list(path)
+            return True
 
     async def stat(self, path: str) -> ZnodeStat | None:
         """Return a znode's stat, or None if it doesn't exist.
@@ -249,11 +258,11 @@ class ClusterReader:
             raise NoNodeError
         return await self.bulk().count_subtree(path)
 
-    def bulk(self, *, beside_crawls: bool = False, patient: bool = False) -> BulkReads:
+    def bulk(self, *, beside_crawls: bool = False, patient: bool = False, whole: bool = False) -> BulkReads:
         """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
         if self._sees_all_unmasked:
-            return BulkReads(self._cluster, beside_crawls=beside_crawls, patient=patient)
-        return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls, patient=patient)
+            return BulkReads(self._cluster, beside_crawls=beside_crawls, patient=patient, whole=whole)
+        return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls, patient=patient, whole=whole)
 
     async def stats(self, znode_paths: Sequence[str], max_silence_s: float | None = None) -> StatsOfPaths:
         """Like `read_stats`, without hidden znodes, and with secrets masked. Also raises as `wait_for_reply` does."""
@@ -277,11 +286,13 @@ class ClusterReader:
         is_listed = None if self.may_see_all(root) else self.may_list
         return Frontier(self._cluster._to_server_path(root), root, data=data, passes=is_listed)
 
-    async def crawl(self, root: str, *, data: bool, resume: Frontier) -> AsyncGenerator[Batch, None]:
+    async def crawl(
+        self, root: str, *, data: bool, resume: Frontier, whole: bool = False
+    ) -> AsyncGenerator[Batch, None]:
         """Like `zkdash.zookeeper.crawl.crawl`, but skips hidden znodes and masks secrets."""
         sees_whole_subtree = self.may_see_all(root)
         try:
-            batches = crawl(self._cluster, root, data=data, resume=resume, needs_total=False)
+            batches = crawl(self._cluster, root, data=data, resume=resume, needs_total=False, whole=whole)
             async with contextlib.aclosing(batches):
                 async for batch in batches:
                     if not self.may_list(root):  # only now, so that a hidden znode takes as long as a missing one
@@ -324,7 +335,14 @@ class ClusterReader:
                 stats.append(batch.stats[index]._replace(numChildren=child_count))
 
         progress = replace(batch.progress, total=None)  # the total includes hidden znodes
-        return replace(batch, paths=visible_paths, children=child_counts, data=values, stats=stats, progress=progress)
+        failed = [(path, await self._to_visible_error(path, error)) for path, error in batch.failed]
+        return Batch(visible_paths, child_counts, data=values, stats=stats, failed=failed, progress=progress)
+
+    async def _to_visible_error(self, path: str, error: Exception) -> Exception:
+        """Return the error without the number of hidden children."""
+        if not isinstance(error, HugeList) or self.may_see_all(path):
+            return error
+        return HugeList(int(self._cluster.max_unasked_children))
 
     async def members(self) -> Members:
         """Return the servers, to ask them for clients and sessions. Raises NoAuthError if those aren't visible."""
@@ -384,8 +402,29 @@ class ClusterReader:
         """Return the stat with the number of visible children."""
         if self._sees_all or not self.hides_a_child(path):
             return stat
+        if self.is_huge(stat.numChildren):
+            return stat._replace(numChildren=await self._count_unlisted(path, stat.numChildren))
         names, _ = await self._cluster.children(path)
         return stat._replace(numChildren=len(self._select_listed_names(path, names)))
+
+    async def _count_unlisted(self, parent: str, child_count: int) -> int:
+        """Return how many of a visible znode's children are visible, without listing them."""
+        denied = [path for path in self.find_denied_paths() if paths.parent(path) == parent]
+        return child_count - sum([await self._exists_on_server(path) for path in denied if not self.may_list(path)])
+
+    async def _has_huge_list(self, path: str) -> bool:
+        stat = await self._cluster.stat(path)
+        return stat is not None and self.is_huge(stat.numChildren)
+
+    async def _find_granted_children(self, parent: str) -> tuple[list[str], ZnodeStat]:
+        """Like `children` for a znode of which only the name is visible, but without listing it."""
+        ways = {path for granted in self.find_granted_paths() for path in (*paths.ancestors(granted), granted)}
+        candidates = [path for path in ways if paths.parent(path) == parent]
+        names = [paths.last_name(path) for path in candidates if await self.exists(path)]
+        stat = await self.stat(parent)
+        if stat is None:
+            raise NoNodeError
+        return names, stat._replace(numChildren=len(names))
 
     async def _count_visible_children(self, znode_paths: Iterable[str]) -> dict[str, int]:
         """Count the visible children of those of these znodes that may also have hidden ones."""
@@ -396,12 +435,16 @@ class ClusterReader:
             return {}
 
         answers = await self.bulk(beside_crawls=True, patient=True).children(parents)
-        return {
-            path: len(names) if isinstance(names, list) else 0 for path, names in zip(parents, answers, strict=True)
-        }
+        return {path: _count_children(answer) for path, answer in zip(parents, answers, strict=True)}
 
     def _hide_size(self, stat: ZnodeStat) -> ZnodeStat:
         return stat if self._sees_all_unmasked else stat._replace(dataLength=0)
+
+
+def _count_children(answer: ChildrenAnswer) -> int:
+    if isinstance(answer, HugeList):
+        return answer.child_count
+    return len(answer) if isinstance(answer, list) else 0
 
 
 def with_masked_size(stat: ZnodeStat, masked_value: bytes | None) -> ZnodeStat:
@@ -419,9 +462,9 @@ class VisibleBulkReads(BulkReads):
     """Reads many znodes at once, without hidden ones, and with secrets masked."""
 
     def __init__(
-        self, reader: ClusterReader, container: ClusterContainer, *, beside_crawls: bool, patient: bool
+        self, reader: ClusterReader, container: ClusterContainer, *, beside_crawls: bool, patient: bool, whole: bool
     ) -> None:
-        super().__init__(container, beside_crawls=beside_crawls, patient=patient)
+        super().__init__(container, beside_crawls=beside_crawls, patient=patient, whole=whole)
         self._reader = reader
         self._sees_all = reader.may_see_all()
 
@@ -443,10 +486,17 @@ class VisibleBulkReads(BulkReads):
         children = await super().first_children(znode_paths, true_stats)
         znode_paths = znode_paths[: len(children)]
         answers = self._report_hidden_as_missing(znode_paths, children)
-        return [
-            self._reader._select_listed_names(path, answer) if isinstance(answer, list) else answer
-            for path, answer in zip(znode_paths, answers, strict=True)
-        ]
+        return [await self._to_visible_children(*pair) for pair in zip(znode_paths, answers, strict=True)]
+
+    async def _to_visible_children(self, path: str, answer: ChildrenAnswer) -> ChildrenAnswer:
+        if isinstance(answer, list):
+            return self._reader._select_listed_names(path, answer)
+        if not isinstance(answer, HugeList):
+            return answer
+        if self._reader.may_see(path):
+            return HugeList(await self._reader._count_unlisted(path, answer.child_count))
+        names, _ = await self._reader._find_granted_children(path)
+        return names
 
     async def first_data(self, znode_paths: Sequence[str], max_value_bytes: float = math.inf) -> Sequence[DataAnswer]:
         data = await super().first_data(znode_paths, max_value_bytes)
@@ -500,7 +550,10 @@ class VisibleBulkReads(BulkReads):
         reads = self._reader.bulk(beside_crawls=True, patient=True)
         children = await reads.children([znode_paths[index] for index in parents])
         for (index, (value, stat)), names in zip(parents.items(), children, strict=True):
-            answers[index] = names if isinstance(names, Exception) else (value, stat._replace(numChildren=len(names)))
+            if isinstance(names, list | HugeList):
+                answers[index] = value, stat._replace(numChildren=_count_children(names))
+            else:
+                answers[index] = names
 
     def _to_visible_acls(self, znode_paths: Sequence[str], acls: Sequence[AclAnswer]) -> list[AclAnswer]:
         answers = self._report_hidden_as_missing(znode_paths, acls)

@@ -82,20 +82,22 @@ class UsageJob(CrawlJob):
         counted = CountedSubtree(
             cluster=crawl.cluster.name,
             root=self.root,
-            crowded=tuple(self.usage.crowded.values()),
-            is_seen=partial(_can_see_all_children, crawl.cluster),
+            crowded=tuple(parent for parent in self.usage.crowded.values() if parent.path not in crawl.huge_lists),
+            is_seen=partial(_has_seen_all_children, crawl),
             largest={path: size for size, path in self.usage.data_ranking.list_largest_first()},
             is_whole=self.root == "/" and crawl.cluster.may_see_all(),
-            unread=crawl.denied + crawl.too_large,
+            unread=crawl.denied + crawl.too_large + sum(crawl.huge_lists.values()),
         )
         bus = crawl.cluster._cluster.bus
         bus.publish(USAGE_COUNTED, counted.cluster, counted.root, counted.crowded)
         bus.publish(SUBTREE_COUNTED, counted)
 
 
-def _can_see_all_children(cluster: ClusterReader, path: str) -> bool:
-    """Return whether the person who counts sees a znode and all of its children."""
-    return cluster.may_see(path) and not cluster.hides_a_child(path)
+def _has_seen_all_children(crawl: ClusterCrawl, path: str) -> bool:
+    """Return whether a count has seen a znode and all of its children."""
+    if any(paths.is_within(path, unlisted) for unlisted in crawl.huge_lists):
+        return False
+    return crawl.cluster.may_see(path) and not crawl.cluster.hides_a_child(path)
 
 
 @dataclass(slots=True)

@@ -18,7 +18,7 @@ from kazoo.security import ACL
 
 from zkdash.znodes import sorting
 from zkdash.znodes.reader import ACCESS_DENIED, NAME_ONLY_STAT
-from zkdash.zookeeper import ReplyTooLarge, paths
+from zkdash.zookeeper import HugeList, ReplyTooLarge, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 DENIED = "no read permission"
@@ -76,6 +76,7 @@ class TreeWalk:
     """A walk over `root` and its subtree, starting after the path `after`.
 
     It counts the znodes that it couldn't read: `denied` by ACLs, `too_large`, or `gone` during the walk.
+    `huge_lists` has the number of children of each znode that wasn't listed.
     `at` is the last returned path.
     """
 
@@ -91,6 +92,7 @@ class TreeWalk:
         self.seen = 0
         self.denied = 0
         self.too_large = 0
+        self.huge_lists: dict[str, int] = {}
         self.gone = 0
 
     async def read_batches(self) -> AsyncIterator[list[WalkedZnode]]:
@@ -253,5 +255,7 @@ class TreeWalk:
             entry.znode.read_error = DENIED
         elif isinstance(error, ReplyTooLarge):
             entry.znode.read_error = f"{error}"
+        elif isinstance(error, HugeList):
+            self.huge_lists[entry.znode.path] = error.child_count
         else:
             raise error

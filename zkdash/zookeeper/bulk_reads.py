@@ -24,7 +24,14 @@ from zkdash.zookeeper.crawl import MAX_ZNODES_PER_S
 from zkdash.zookeeper.protocol import GetAllChildrenNumber, pack_read, parse_result
 from zkdash.zookeeper.read_pipeline import MAX_PIPELINED_REQUESTS, NO_STAT, RawResult, ReadPipeline
 from zkdash.zookeeper.reply_budget import turn_to_count
-from zkdash.zookeeper.sized_reads import MAX_SET_BYTES, MAX_SET_SIZE, count_bytes, read_set, suggest_set_size
+from zkdash.zookeeper.sized_reads import (
+    MAX_SET_BYTES,
+    MAX_SET_SIZE,
+    SMALL_VALUE_BYTES,
+    count_bytes,
+    read_set,
+    suggest_set_size,
+)
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -45,8 +52,6 @@ SINGLE_ZNODE_ERRORS = (NoNodeError, NoAuthError, ReplyTooLarge)
 MAX_STATS_REPLY_BYTES = 1024 * 1024
 """How much data `read_stats` reads for previews, besides that of the first ALWAYS_PREVIEWED znodes."""
 ALWAYS_PREVIEWED = 10
-SMALL_VALUE_BYTES = 1024
-"""`read_stats` always reads such values: their masked size can't be derived from their stat."""
 MAX_PENDING_GROUPS = 3
 """How many groups of MAX_PIPELINED_REQUESTS are queued for a distant server at once. The connection's RequestWindow
 decides how many of their requests are on their way.
@@ -65,14 +70,19 @@ class BulkReads:
 
     The first read fails quickly if the server is silent. Later ones wait through stalls, because work would be lost.
     With `patient`, the first one does too: for reads in the middle of other work.
+
+    The answer for a huge list of children is a HugeList, unless somebody has asked for the `whole` tree.
     """
 
-    def __init__(self, container: ClusterContainer, *, beside_crawls: bool = False, patient: bool = False) -> None:
+    def __init__(
+        self, container: ClusterContainer, *, beside_crawls: bool = False, patient: bool = False, whole: bool = False
+    ) -> None:
         self.cluster = container.name
         self.size = MAX_SET_SIZE
         self._may_run_during_crawl = beside_crawls
         """Whether these reads may run during a crawl. Only set it for a few reads that somebody is waiting for."""
         self._is_patient = patient
+        self._max_children = math.inf if whole else container.max_unasked_children
         self._shortest_wait_s = math.inf
         self._cluster_container = container
         self._client = container.ZooKeeper.Client
@@ -162,7 +172,9 @@ class BulkReads:
             self._client, self._ask, is_crawl=not self._may_run_during_crawl, max_pending=max_pending
         )
         try:
-            results = await read_set(pipeline, reads, stats=stat_by_index, max_value_bytes=max_value_bytes)
+            results = await read_set(
+                pipeline, reads, stats=stat_by_index, max_value_bytes=max_value_bytes, max_children=self._max_children
+            )
         except UnimplementedError:
             self._client.features.note_unimplemented()
             raise container._unavailable_error("the server doesn't support MultiRead; try again without it") from None
@@ -259,6 +271,7 @@ async def read_stats(container: ClusterContainer, paths: Sequence[str]) -> Stats
         return StatsOfPaths()
 
     reads = BulkReads(container, beside_crawls=True)
+    # Small values are always read, because their masked size can't be derived from their stat.
     equal_share_bytes = max(SMALL_VALUE_BYTES, MAX_STATS_REPLY_BYTES / len(paths))
     answers = dict(zip(paths, await reads.data(paths, equal_share_bytes), strict=True))
     further_paths = _choose_further_values(answers)

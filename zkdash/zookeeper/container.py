@@ -23,7 +23,15 @@ from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.config.clusters import ClusterConfig, create_tls_context
 from zkdash.config.container import read_container_config
-from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
+from zkdash.zookeeper import (
+    MAX_UNASKED_CHILDREN,
+    ClusterUnavailable,
+    InvalidPath,
+    InvalidReply,
+    WriteRefused,
+    paths,
+    protocol,
+)
 from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.admin import Members
 from zkdash.zookeeper.asab_types import KazooWrapper, ZooKeeperContainer, ZooKeeperService
@@ -156,6 +164,7 @@ class ClusterContainer(ZooKeeperContainer):
         self._is_path_missing = False
 
         self.read_timeout_s = READ_DEADLINE_S
+        self.max_unasked_children: float = MAX_UNASKED_CHILDREN
         self.work_queue = work_queue
         self.ZooKeeper = ReadOnlyWrapper(self, loop)
         self.connection = self.ZooKeeper.Client.connection
@@ -441,7 +450,7 @@ class ClusterContainer(ZooKeeperContainer):
         return value, stat
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
-        """Return the names of a znode's children, unordered, and its stat. Errors as in `_await_reply`."""
+        """Return the names of all of a znode's children, unordered, and its stat. Errors as in `_await_reply`."""
         frame, offset = await self._await_reply(
             self.ZooKeeper.Client.ask(protocol.build_get_children_request(self._to_server_path(path)))
         )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -109,8 +110,11 @@ def crawl(
     rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
     needs_total: bool = True,
+    whole: bool = False,
 ) -> AsyncGenerator[Batch, None]:
     """Read every znode from `root` down: its path and number of children, and with `data` its value and stat.
+
+    A huge list of children fails with HugeList, unless somebody has asked for the `whole` tree.
 
     To stop early, close the generator: `async with contextlib.aclosing(crawl(…)) as batches`.
     Without `needs_total`, the znodes aren't counted first if the server is busy with other counts.
@@ -127,6 +131,7 @@ def crawl(
         rate_limit=rate_limit,
         resume=resume,
         needs_total=needs_total,
+        max_children=math.inf if whole else container.max_unasked_children,
     )
 
 
@@ -139,10 +144,11 @@ async def crawl_with_client(
     rate_limit: float | None = MAX_ZNODES_PER_S,
     resume: Frontier | None = None,
     needs_total: bool = True,
+    max_children: float = math.inf,
 ) -> AsyncGenerator[Batch, None]:
     """Like `crawl`, but for the path `server_root` on the server, which is displayed as `displayed_root`."""
     async with client.crawls.turn:
-        running_crawl = _Crawl(client, resume or Frontier(server_root, displayed_root, data=data))
+        running_crawl = _Crawl(client, resume or Frontier(server_root, displayed_root, data=data), max_children)
         await running_crawl.prepare(server_root, max_wait_s=None if needs_total else MAX_WAIT_FOR_COUNT_S)
         is_root_reply = resume is None
         async with contextlib.aclosing(running_crawl.read_replies(rate_limit)) as replies:
@@ -162,7 +168,8 @@ class _PendingSet:
 
 
 class _Crawl:
-    def __init__(self, client: ReadOnlyClient, frontier: Frontier) -> None:
+    def __init__(self, client: ReadOnlyClient, frontier: Frontier, max_children: float) -> None:
+        self._max_children = max_children
         self._client = client
         self._frontier = frontier
         self._started_at = time.monotonic()
@@ -242,7 +249,8 @@ class _Crawl:
                 stats[len(reads)] = batch.stat
             reads += batch.pack_reads()
 
-        results = await read_set(ReadPipeline(self._client, self._ask, is_crawl=True), reads, stats=stats)
+        pipeline = ReadPipeline(self._client, self._ask, is_crawl=True)
+        results = await read_set(pipeline, reads, stats=stats, max_children=self._max_children)
         self._set_size = suggest_set_size(self._set_size, results)
         return results
 

@@ -13,7 +13,7 @@ from kazoo.exceptions import NoNodeError
 from kazoo.protocol.serialization import GetChildren, GetData
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.zookeeper import InvalidReply, ReplyTooLarge
+from zkdash.zookeeper import HugeList, InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.protocol import ERROR_TYPE, INT, RESULT_HEADER, STAT, pack_read, read_names, to_kazoo_error
 from zkdash.zookeeper.read_pipeline import RawResult
 
@@ -132,6 +132,9 @@ class Frontier:
         for name, displayed_path, result in zip(batch.names, self._get_displayed_paths(batch), results, strict=False):
             if not isinstance(result, bytes) or not result.startswith(CHILDREN_RESULT_START):
                 _record_failure(result, displayed_path, reply)
+                if isinstance(result, HugeList) and not self.with_data:  # only its children are missing
+                    reply.paths.append(displayed_path)
+                    reply.children.append(result.child_count)
                 continue
 
             child_count = 0
@@ -172,6 +175,9 @@ class Frontier:
 
 
 def _record_failure(result: RawResult, path: str, reply: CrawlReply) -> None:
+    if isinstance(result, HugeList):
+        reply.failed.append((path, result))
+        return
     if isinstance(result, ReplyTooLarge):
         reply.failed.append((path, ReplyTooLarge(path, result.length, result.limit)))
         return

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import socket
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
@@ -47,6 +48,7 @@ async def connect_to_moment(
     container = MomentContainer(stub_service, config)
     container.as_of_ms = as_of_ms
     container.read_timeout_s = READ_TIMEOUT_S
+    container.max_unasked_children = math.inf  # its server is zkdash's own process
     host, port = SERVER
     container.connection.private_address = Address(host, port, ip="", private_socket=private_socket)
 

@@ -66,7 +66,7 @@ def pack_operation_header(opcode: int, error_code: int = -1) -> bytes:
 
 
 _READ_HEADERS = {opcode: pack_operation_header(opcode) for opcode in (GetData.type, GetChildren.type)}
-_NO_CHILDREN = pack_operation_header(GetChildren.type, error_code=0) + INT.pack(0)
+NO_CHILDREN = pack_operation_header(GetChildren.type, error_code=0) + INT.pack(0)
 
 
 def pack_read(opcode: int, server_path: bytes) -> bytes:
@@ -261,7 +261,7 @@ def split_results(frame: bytes, offset: int) -> list[bytes]:
             if opcode == GetData.type:
                 end += STAT.size + (length if length > 0 else 0)
             elif opcode == GetChildren.type and length in (0, -1):  # -1 is jute's null list
-                results.append(_NO_CHILDREN)  # most znodes are leaves, so they share one object
+                results.append(NO_CHILDREN)  # most znodes are leaves, so they share one object
                 offset = end
                 continue
             elif opcode == GetChildren.type:

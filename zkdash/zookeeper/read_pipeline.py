@@ -15,7 +15,7 @@ from kazoo.protocol.serialization import Exists, GetACL
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import Permissions
 
-from zkdash.zookeeper import InvalidReply, ReplyTooLarge
+from zkdash.zookeeper import HugeList, InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.protocol import (
     MAX_PARSED_ON_LOOP_BYTES,
     MULTI_END,
@@ -35,7 +35,7 @@ from zkdash.zookeeper.reply_budget import get_reply_budget
 if TYPE_CHECKING:
     from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
 
-RawResult: TypeAlias = bytes | ReplyTooLarge
+RawResult: TypeAlias = bytes | ReplyTooLarge | HugeList
 """One result in the format of a MultiRead reply. Its lengths have been checked."""
 Ask: TypeAlias = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 """Calls a function that sends requests, and returns its result unless the server takes too long."""

@@ -19,7 +19,16 @@ from types import MappingProxyType
 from kazoo.protocol.serialization import GetChildren, GetData
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.zookeeper.protocol import RESULT_HEADER, STAT, get_opcode, pack_result_without_value
+from zkdash.zookeeper import HugeList
+from zkdash.zookeeper.protocol import (
+    MULTI_HEADER,
+    NO_CHILDREN,
+    RESULT_HEADER,
+    STAT,
+    get_opcode,
+    pack_operation_header,
+    pack_result_without_value,
+)
 from zkdash.zookeeper.read_pipeline import RawResult, ReadPipeline
 
 MAX_SET_SIZE = 8192
@@ -49,6 +58,8 @@ RESULT_BYTES = RESULT_HEADER.size + STAT.size
 MIN_NAME_BYTES = 128
 """A stat has the number of children, but not the length of their names. So that needs a sample of its own."""
 MIN_LISTS_PER_BATCH = 8
+SMALL_VALUE_BYTES = 1024
+"""Such values cost a server much less than the request for their stat."""
 NO_STATS: Mapping[int, ZnodeStat] = MappingProxyType({})
 
 
@@ -58,12 +69,18 @@ async def read_set(
     *,
     stats: Mapping[int, ZnodeStat] = NO_STATS,
     max_value_bytes: float = math.inf,
+    max_children: float = math.inf,
 ) -> list[RawResult]:
     """Return the results of the first reads, in order: at least one, and all unless they are too large together.
 
     `stats` are those that have just been read, by the index of their read. Values above `max_value_bytes` are left out.
+    The result for a list of more than `max_children` is a HugeList.
     """
-    reader = _SetReader(pipeline, reads, dict(stats), max_value_bytes)
+    reader = _SetReader(pipeline, reads, max_value_bytes=max_value_bytes, max_children=max_children)
+    for index, stat in stats.items():
+        reader.note_stat(index, stat)
+    if max_children < math.inf:
+        await reader.count_children()
     await reader.read_in_random_order()
     return await reader.read_rest_in_order()
 
@@ -92,12 +109,13 @@ class _SetReader:
     """Reads one set. It refers to reads by their index."""
 
     def __init__(
-        self, pipeline: ReadPipeline, reads: Sequence[bytes], stats: dict[int, ZnodeStat], max_value_bytes: float
+        self, pipeline: ReadPipeline, reads: Sequence[bytes], *, max_value_bytes: float, max_children: float
     ) -> None:
         self._pipeline = pipeline
         self._reads = reads
-        self._stats = stats
+        self._stats: dict[int, ZnodeStat] = {}
         self._max_value_bytes = max_value_bytes
+        self._max_children = max_children
         self._results: list[RawResult | None] = [None] * len(reads)
         self._received_bytes = 0
         self._largest_bytes = 0
@@ -105,9 +123,39 @@ class _SetReader:
         self._maybe_unreadable: set[int] = set()
         """Their values can't be left out, because only the read shows whether zkdash may have them."""
 
+    def note_stat(self, index: int, stat: ZnodeStat) -> None:
+        self._stats[index] = stat
+        if stat.numChildren > self._max_children and self._has_names(index):
+            self._results[index] = HugeList(stat.numChildren)
+
+    async def count_children(self) -> None:
+        """Get the stat of each znode that is to be listed, because a sample would miss a single huge list.
+
+        Stats are cheapest together with small values. Those also settle the result for a leaf or an unreadable znode.
+        """
+        indexes = [index for index in self._find_without_stat(0) if get_opcode(self._reads[index]) == GetChildren.type]
+        if len(indexes) <= MAX_SMALL_SET_SIZE:
+            return  # a small set is read by its stats anyway
+
+        header = pack_operation_header(GetData.type)
+        value_reads = [header + self._reads[index][MULTI_HEADER.size :] for index in indexes]
+        values = await read_set(self._pipeline, value_reads, max_value_bytes=SMALL_VALUE_BYTES)
+        if len(values) < len(indexes):
+            del self._results[indexes[len(values)] :]
+
+        for index, value in zip(indexes, values, strict=False):
+            if not isinstance(value, bytes) or get_opcode(value) != GetData.type:
+                self._results[index] = value  # listing needs the same permission, and would fail in the same way
+                continue
+            stat = ZnodeStat._make(STAT.unpack_from(value, -STAT.size))
+            if stat.numChildren:
+                self.note_stat(index, stat)
+            else:
+                self._results[index] = NO_CHILDREN
+
     async def read_in_random_order(self) -> None:
         """Read a large set in growing batches, for as long as its znodes are small."""
-        indexes = array("I", (index for index in range(len(self._results)) if index not in self._stats))
+        indexes = array("I", self._find_without_stat(0))
         while len(indexes) > MAX_SMALL_SET_SIZE:
             random.shuffle(indexes)
             sample = indexes[:SAMPLE_SIZE]
@@ -167,8 +215,8 @@ class _SetReader:
 
     async def _read_batch_from(self, start: int) -> None:
         if start not in self._stats:
-            lacking_stats = (index for index in self._find_unread(start) if index not in self._stats)
-            await self._fetch_stats(list(islice(lacking_stats, MAX_SMALL_SET_SIZE)))
+            await self._fetch_stats(list(islice(self._find_without_stat(start), MAX_SMALL_SET_SIZE)))
+            return  # its stat may have settled its result
 
         with_stats = takewhile(self._stats.__contains__, self._find_unread(start))
         if self._has_names(start):
@@ -204,6 +252,9 @@ class _SetReader:
     def _find_unread(self, start: int) -> Iterator[int]:
         return (index for index in range(start, len(self._results)) if self._results[index] is None)
 
+    def _find_without_stat(self, start: int) -> Iterator[int]:
+        return (index for index in self._find_unread(start) if index not in self._stats)
+
     def _has_names(self, index: int) -> bool:
         return bool(self._stats[index].numChildren > 0 and get_opcode(self._reads[index]) == GetChildren.type)
 
@@ -221,7 +272,7 @@ class _SetReader:
         reads = [self._reads[index] for index in indexes]
         answers = await self._pipeline.fetch_stats(reads, checks_acl=may_replace_reads)
         for index, (stat, is_readable) in zip(indexes, answers, strict=True):
-            self._stats[index] = stat
+            self.note_stat(index, stat)
             if may_replace_reads and not is_readable:
                 self._maybe_unreadable.add(index)
 
@@ -271,4 +322,6 @@ class _SetReader:
 
 
 def count_bytes(result: RawResult) -> int:
-    return len(result) if isinstance(result, bytes) else result.length
+    if isinstance(result, bytes):
+        return len(result)
+    return RESULT_BYTES if isinstance(result, HugeList) else result.length

@@ -5,7 +5,7 @@ import struct
 from collections import Counter
 from unittest.mock import AsyncMock
 
-from kazoo.protocol.serialization import Close, Exists, GetACL, GetChildren, GetData, Ping
+from kazoo.protocol.serialization import Close, Exists, GetACL, GetChildren, GetChildren2, GetData, Ping
 from kazoo.security import Permissions
 
 from tests.support.deadlines import patience_s
@@ -35,6 +35,7 @@ class TreeServer:
         self.largest_burst = 0
         """The most bytes of replies to requests that have arrived together."""
         self.sent_values = Counter()
+        self.sent_lists = Counter()
         self.requests = []
         self.holds = lambda _path: False
         """The reply with such a value is held back, and so are all later ones of its session."""
@@ -128,10 +129,11 @@ class TreeServer:
         if path in self.admin_only and opcode not in (Exists.type, GetACL.type):
             return NO_AUTH, b""
         value, names = self.values[path], self.names.get(path, ())
-        if opcode == GetChildren.type:
-            return 0, b"".join([INT.pack(len(names)), *(INT.pack(len(name)) + name for name in names)])
-
-        stat = STAT.pack(1, self.versions[path], 1, 1, 0, 0, 0, 0, len(value), len(names), 1)
+        stat = STAT.pack(1, self.versions[path], 1, 1, 0, len(names), 0, 0, len(value), len(names), 1)
+        if opcode in (GetChildren.type, GetChildren2.type):
+            self.sent_lists[path] += 1
+            listing = b"".join([INT.pack(len(names)), *(INT.pack(len(name)) + name for name in names)])
+            return 0, listing if opcode == GetChildren.type else listing + stat
         if opcode == GetData.type:
             self.sent_values[path] += 1
             self._must_hold |= self.holds(path)

@@ -265,9 +265,11 @@ async def _read_sorted_children(
 ) -> ChildrenPage:
     """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
     children_query = replace(children_query, by_code_point=True)
-    listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)
+    lister = request.app[CHILDREN_LISTER]
+    stat = await lister.reader.read_if_huge(cluster, path)
+    listing = await lister.page(cluster, path, children_query, limit, stat)
     while listing.progress is not None and not has_disconnected(request):  # they are still being sorted
-        listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)
+        listing = await lister.page(cluster, path, children_query, limit, stat)
     if listing.problem:
         await cluster.stat(path)  # raises an error that says why
         raise web.HTTPBadRequest(text=listing.problem)
@@ -379,7 +381,7 @@ async def _stream_recorded_export(
 async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
-    bulk_reader = cluster.bulk()
+    bulk_reader = cluster.bulk(whole=True)
     if options.format is ExportFormat.ZIP:
         znode_count = await bulk_reader.count_subtree(options.path)
         if znode_count is not None and znode_count > MAX_ZIPPED_ZNODES:

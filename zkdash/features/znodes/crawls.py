@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterable, Mapping
+from functools import partial
 from typing import Any, Protocol, cast
 
 from aiohttp import web
@@ -18,7 +19,7 @@ from zkdash.web.core import Dashboard, Live, SitePart, urls
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
-from zkdash.znodes.jobs import J, Job, Jobs, ResultFile
+from zkdash.znodes.jobs import J, Job, Jobs, ResultFile, create_with_huge_lists
 from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
 
 STOP_TIMEOUT_S = 0.5
@@ -56,9 +57,9 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
     """Run the crawl of a page, and return its template context.
 
     That's its job, its elements, and whether to reload without scripts. The parameter `run` of its URL
-    controls the job: "stop" stops it unless others are viewing it, "on" continues a failed or stopped one, and
-    "again", which forms send, starts over. There is no job without a query, or if it was stopped and its results have
-    expired.
+    controls the job: "stop" stops it unless others are viewing it, "on" continues a failed or stopped one,
+    "again", which forms send, starts over, and "whole" does so with huge lists of children. There is no job without a
+    query, or if it was stopped and its results have expired.
     """
     if query is None:
         return CONTEXT_WITHOUT_JOB
@@ -73,6 +74,9 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
         return await _stop_crawl(jobs, query)
     if action == "again":
         jobs.start_anew(query.key, query.create_job)
+        raise web.HTTPSeeOther(_build_url_without_action(request))
+    if action == "whole" and not is_for_share_link(request):
+        jobs.start_anew(query.key, partial(create_with_huge_lists, query.create_job))
         raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "on":  # go on after a failure or a stop
         if (interrupted_job := jobs.find(query.key)) is not None:

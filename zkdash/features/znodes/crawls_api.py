@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Hashable
 from contextlib import AbstractContextManager
+from functools import partial
 from http import HTTPStatus
 from typing import Annotated, Literal
 
@@ -19,7 +20,7 @@ from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
-from zkdash.znodes.jobs import ClusterCrawl, J, Job, ResultFile
+from zkdash.znodes.jobs import ClusterCrawl, J, Job, ResultFile, create_with_huge_lists
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, SearchJob
 from zkdash.znodes.usage import SubtreeTotals
@@ -360,14 +361,15 @@ async def compare(request: web.Request) -> web.StreamResponse:
 
 
 def _view_current_job(request: web.Request, key: Hashable, create_job: Callable[[], J]) -> AbstractContextManager[J]:
-    """Open a job, and read again if its results are old."""
+    """Open a job that reads the whole tree, and read again if its results are old."""
     jobs = request.app[CRAWLS].jobs
+    create_whole_job = partial(create_with_huge_lists, create_job)
     job = jobs.find(key)
-    if job is not None and is_outdated(job):
+    if job is not None and (is_outdated(job) or not job.is_whole):
         if job.viewers:  # they keep their results
             return _view_current_job(request, ("again", key), create_job)
-        jobs.start_anew(key, create_job)
-    return jobs.viewing(key, create_job)
+        jobs.start_anew(key, create_whole_job)
+    return jobs.viewing(key, create_whole_job)
 
 
 def summarize_comparison(job: CompareJob) -> CompareResult:

@@ -6,7 +6,7 @@ import asyncio
 import enum
 import re
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
@@ -37,7 +37,7 @@ from zkdash.web.core.failures import Failure, to_failure
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
-from zkdash.web.core.team_view import current_team_view
+from zkdash.web.core.team_view import NOT_IN_VIEW, current_team_view
 from zkdash.web.core.visibility import require_cluster, require_znode, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes import data_view
@@ -76,6 +76,7 @@ async def show_znode(request: web.Request) -> web.StreamResponse:
 
     `?path=/a/b` (sent by the path bar) redirects to that znode's page; with `complete=1` it returns completions.
     `?raw=1` returns the data as a file (`opened=1`: decompressed), `?text=1` as plain text in one view.
+    `?list=1` reads a huge list of children, and redirects to it.
     """
     query = Query(request)
     cluster = require_cluster(request)
@@ -104,6 +105,9 @@ async def _respond_in_requested_form(
         return await send_as_file(cluster, path, decompress=query.flag("opened"))
     if query.flag("text"):
         return await send_as_text(cluster, path, apply_charset_cookie(request, ZnodeQuery.parse(query)))
+    if query.flag("list"):
+        await _read_huge_list(request, cluster, path)
+        raise web.HTTPSeeOther(urls.with_query(urls.url_for_znode(cluster.name, path), {"tab": Tab.CHILDREN}))
     if side := query.choice("tree", TreeSide):
         return await render_tree_level(request, cluster, path, side)
 
@@ -111,6 +115,15 @@ async def _respond_in_requested_form(
     if charset := query.choice("charset", Charset):
         remember_charset(response, cluster.name, path, charset)
     return response
+
+
+async def _read_huge_list(request: web.Request, cluster: ClusterReader, path: str) -> None:
+    if current_team_view() is not None or is_for_share_link(request):
+        raise web.HTTPNotFound(text=NOT_IN_VIEW)
+
+    # The page of that error would repeat the request as soon as the server is back, and might crash it again.
+    with suppress(ClusterUnavailable):
+        await request.app[CHILDREN].read_if_huge(cluster, path)
 
 
 def apply_charset_cookie(request: web.Request, query: ZnodeQuery) -> ZnodeQuery:

@@ -125,7 +125,7 @@ async def read_branch(reader: ChildrenReader, cluster: ClusterReader, branch: Op
     if stat.numChildren > MAX_LIVE_CHILDREN:
         return None
 
-    sorted_names, _ = await reader.read_names(cluster, branch.path)
+    sorted_names, _ = await reader.read_names(cluster, branch.path, stat)
     names = sort_naturally(sorted_names)
     first_index = count_names_before(names, branch.first_name)
     name_before_first = names[first_index - 1] if first_index else ""

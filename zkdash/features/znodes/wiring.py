@@ -48,7 +48,7 @@ def setup(app: App) -> None:
         TeamViewPart.ZNODES, "/clusters/{name}/znodes", "/clusters/{name}/znodes/{path}", "/clusters/{name}/tree"
     )
     site.add_parameters_without_names(
-        "acl", "charset", "ephemerals", "line", "offset", "raw", "skip", "tab", "tree", "wrap"
+        "acl", "charset", "ephemerals", "line", "list", "offset", "raw", "skip", "tab", "tree", "wrap"
     )
     site.add_parameters_without_names(
         "age", "case", "data_as", "hit", "larger", "match", "name_as", "newer", "older", "run", "smaller"

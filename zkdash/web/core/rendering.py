@@ -52,6 +52,7 @@ from zkdash.web.core.template_loader import UnindentingLoader, remove_indentatio
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleClusters, get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
+from zkdash.znodes.huge_lists import estimate_heap_mb
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
@@ -191,6 +192,7 @@ def _add_globals(env: jinja2.Environment) -> None:
         is_moment=is_moment,
         live_part=live_part,
         child_path=paths.join,
+        estimate_heap_mb=estimate_heap_mb,
         mark_icons=render_mark_icons,
         with_query=urls.with_query,
         main_places=menus.list_main_pages,

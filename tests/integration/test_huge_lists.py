@@ -1,0 +1,76 @@
+"""Pages leave a huge list out until somebody asks for it, and the API doesn't. Here, 30 children are huge."""
+
+import re
+from html import unescape
+
+import pytest
+
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import wide
+from tests.support.until import until
+from tests.support.website.signed import by_password, user
+from tests.support.website.site import running_site
+from tests.support.website.team_views import share_team_view
+from tests.support.website.visitors import browser
+from tests.support.website.watching import watched
+
+pytestmark = pytest.mark.zookeeper
+CHILD = "doc-000029"
+
+
+@pytest.fixture
+async def site(tmp_path, tree):
+    wide(tree, 30)
+    async with (
+        running_site(tmp_path, access=by_password(tmp_path, user("root"))) as running,
+        watched(running, "prod", tree, session_timeout_s=LONG_SESSION_S),
+    ):
+        running.platform.clusters.all["prod"].max_unasked_children = 29
+        yield running
+
+
+async def read(session, url):
+    async with session.get(url, raise_for_status=True) as response:
+        return await response.text()
+
+
+def find_link(html, text):
+    return unescape(re.search(rf'href="([^"]+)"[^>]*>{text}', html)[1])
+
+
+async def test_tree_offers_the_list_with_its_cost_but_not_in_a_team_view(site):
+    async with browser(site, "root") as root, browser(site) as stranger:
+        view = await share_team_view(root, "prod", paths="/")
+        for url in ("", "?tab=children&filter=doc", "?tree=more", "?complete=1&path=/doc", "/doc-000001"):
+            assert CHILD not in await read(root, f"/clusters/prod/znodes{url}")
+        assert "list=1" not in await read(stranger, f"{view}/clusters/prod/znodes")
+        assert (await stranger.get(f"{view}/clusters/prod/znodes?list=1")).status == 404
+
+        page = await read(root, "/clusters/prod/znodes")
+        assert "of free heap" in page
+        listed = await read(root, find_link(page, "List children"))
+
+    assert listed.count(f">{CHILD}<") == 2, "in the tree and in the table"
+    assert "As listed at" in listed
+
+
+async def test_search_includes_the_list_on_request_and_the_api_always(site):
+    async with browser(site, "root") as root:
+
+        async def search():
+            page = await read(root, "/search?name=doc")
+            return page if 'data-phase="done"' in page else None
+
+        page = await until(search)
+        assert "Partly checked" in page
+        assert CHILD not in page
+        api = "/api/v1/clusters/prod"
+        for url in ("/api/v1/search?name=doc", f"{api}/znodes?sort=size", f"{api}/export", f"{api}/usage"):
+            assert CHILD in await read(root, url), url
+
+        await read(root, "/search?name=doc&run=again")
+        await read(root, find_link(await until(search), "Include them"))
+        page = await until(search)
+
+    assert "Partly checked" not in page
+    assert "000029" in page

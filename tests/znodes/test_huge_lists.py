@@ -1,0 +1,190 @@
+"""A huge list of children is only read when somebody asks for it. Here, more than 50 children are huge."""
+
+import asyncio
+import contextlib
+
+import pytest
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from tests.support.fakes.tree_server import cluster_with
+from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
+from zkdash.apps.application import application_types
+from zkdash.apps.reading import ApplicationReader
+from zkdash.apps.search import add_known_applications, find_applications
+from zkdash.apps.znode_rules import describe_unchecked, evaluate_path, to_application
+from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig
+from zkdash.features.recorder.changes import KnownZnode
+from zkdash.features.recorder.subtree import record_differences
+from zkdash.znodes.children import ChildrenLister, ChildrenReader
+from zkdash.znodes.compare import CompareJob, IgnoreRules
+from zkdash.znodes.pages import ChildrenQuery
+from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.search import SearchJob, parse_search
+from zkdash.znodes.unrestricted import EVERYTHING
+from zkdash.znodes.usage import UsageJob
+from zkdash.zookeeper import HugeList
+from zkdash.zookeeper.bulk_reads import BulkReads
+
+LIMIT = 50
+QUEUE = "/apps/queue"
+
+
+@contextlib.asynccontextmanager
+async def cluster_with_queue(sibling_count=3, **options):
+    values = {"/apps": b"", QUEUE: b""} | {f"{QUEUE}/item{number:02}": b"" for number in range(LIMIT + 1)}
+    values |= {"/other": b""} | {f"/other/{number}": b"x" * (number % 3 * 900) for number in range(sibling_count)}
+    async with cluster_with(values, **options) as (server, cluster):
+        cluster.max_unasked_children = LIMIT
+        yield server, cluster
+
+
+@pytest.fixture
+async def served():
+    async with cluster_with_queue() as server_and_cluster:
+        yield server_and_cluster
+
+
+@pytest.mark.parametrize("has_multi_read", [True, False])
+@pytest.mark.parametrize("sibling_count", [3, 1000])
+async def test_huge_list_is_left_out_among_any_number_of_others(sibling_count, has_multi_read):
+    async with cluster_with_queue(sibling_count, has_multi_read=has_multi_read) as (server, cluster):
+        server.put("/other/0/child", b"")
+        server.denied = {"/other/1"}
+        others = [f"/other/{number}" for number in range(sibling_count)]
+
+        *answers, missing, huge = await BulkReads(cluster).children([*others, "/missing", QUEUE])
+
+        assert (answers[0], type(answers[1]), answers[2:]) == (["child"], NoAuthError, [[]] * (sibling_count - 2))
+        assert (type(missing), type(huge), huge.child_count) == (NoNodeError, HugeList, LIMIT + 1)
+        assert QUEUE not in server.sent_lists
+        assert len((await BulkReads(cluster, whole=True).children([QUEUE]))[0]) == LIMIT + 1
+
+
+async def test_list_at_the_limit_is_read(served):
+    _, cluster = served
+    cluster.max_unasked_children = LIMIT + 1
+
+    page, _ = await ChildrenReader().page(ClusterReader(cluster, EVERYTHING, None), QUEUE)
+
+    assert len(page.names) == len((await BulkReads(cluster).children([QUEUE]))[0]) == LIMIT + 1
+
+
+async def test_rule_is_partly_checked_and_neither_fires_nor_resolves(served):
+    server, cluster = served
+    for condition, path in (("exists", f"{QUEUE}/item01"), ("missing", f"{QUEUE}/*")):
+        rule = ZnodeRuleConfig("queue", f"{QUEUE}/*", ZnodeCondition(condition))
+        snapshot = await ApplicationReader(to_application(rule)).read(BulkReads(cluster))
+
+        assert describe_unchecked(rule, snapshot).startswith(f"{QUEUE} has more than")
+        assert evaluate_path(rule, snapshot, path, now=0).is_true is None
+    assert QUEUE not in server.sent_lists
+
+
+async def test_search_for_applications_is_incomplete_and_keeps_a_lock_that_has_become_huge(served):
+    server, cluster = served
+    for lock in ("/first", "/second"):
+        server.put(lock, b"")
+        server.put(f"{lock}/a__lock__0000000000", b"")
+    cluster.max_unasked_children = 1000
+    before = await find_applications(BulkReads(cluster), application_types().values())
+    for number in range(1, LIMIT + 1):
+        server.put(f"/first/a__lock__{number:010}", b"")
+    server.sent_lists.clear()
+
+    cluster.max_unasked_children = LIMIT
+    after = await find_applications(BulkReads(cluster), application_types().values())
+
+    assert (before.complete, after.complete) == (True, False)
+    assert not {QUEUE, "/first"} & server.sent_lists.keys()
+    (locks,) = add_known_applications(after, before.applications)
+    assert [place.path for place in locks.places] == ["/first", "/second"]
+
+
+async def test_recorder_says_so_and_takes_no_unlisted_child_for_deleted(served):
+    server, cluster = served
+
+    async def discard(_changes):
+        pass
+
+    known = {f"{QUEUE}/item01": KnownZnode(), "/apps/gone": KnownZnode()}
+    result = await record_differences(
+        cluster, "/apps", known_znodes=known, newest_recorded_zxid=0, gap_start=0, now=lambda: 1, save=discard
+    )
+
+    assert result.problem.startswith("Partly checked")
+    assert result.missing_paths == {"/apps/gone"}
+    assert QUEUE not in server.sent_lists
+
+
+JOBS = {
+    "names": lambda reader: SearchJob(parse_search({"name": "queue"}).search, (reader,)),
+    "data": lambda reader: SearchJob(parse_search({"data": "x"}).search, (reader,)),
+    "sizes": lambda reader: UsageJob(reader, "/"),
+    "comparison": lambda reader: CompareJob((reader, "/other"), (reader, QUEUE), IgnoreRules()),
+}
+
+
+@pytest.mark.parametrize("is_asked_for", [False, True])
+@pytest.mark.parametrize("kind", JOBS)
+async def test_scan_names_what_it_has_left_out(served, kind, is_asked_for):
+    server, cluster = served
+    job = JOBS[kind](ClusterReader(cluster, EVERYTHING, None))
+    job.reads_huge_lists = is_asked_for
+
+    await job.work()
+
+    assert job.parts[-1].huge_lists == ({} if is_asked_for else {QUEUE: LIMIT + 1})
+    assert (QUEUE in server.sent_lists) == job.is_whole == is_asked_for
+    if kind == "names":
+        assert [hit["children"] for hit in job.hits.read_records(0, 10)] == [LIMIT + 1]
+    if kind == "comparison":
+        assert job.counts.removed == (3 if is_asked_for else 0)
+    job.close()
+
+
+async def test_tree_lists_once_on_request_and_then_pages_through_what_it_has(served):
+    server, cluster = served
+    reader, lister = ClusterReader(cluster, EVERYTHING, None), ChildrenLister(ChildrenReader())
+
+    *_, level, _ = await lister.reader.read_tree_levels(reader, f"{QUEUE}/item07")
+    filtered = await lister.page(reader, QUEUE, ChildrenQuery(filter="item"))
+    assert (level.page.names, level.page.total, level.page.is_unlisted) == (("item07",), LIMIT + 1, True)
+    assert (filtered.page.names, filtered.page.is_unlisted) == ((), True)
+    assert QUEUE not in server.sent_lists
+
+    await asyncio.gather(*(lister.reader.read_if_huge(reader, QUEUE) for _click in range(2)))
+    server.put(f"{QUEUE}/item99", b"")
+    for query in (ChildrenQuery(after="item48"), ChildrenQuery(filter="item", after="item48")):
+        page = (await lister.page(reader, QUEUE, query)).page
+        assert (page.names, page.is_unlisted, bool(page.listed_at)) == (("item49", "item50"), False, True)
+    *_, level, _ = await lister.reader.read_tree_levels(reader, f"{QUEUE}/item99")
+    assert "item99" in level.page.names
+    assert server.sent_lists[QUEUE] == 1
+
+    await lister.reader.read_if_huge(reader, QUEUE)
+    assert (await lister.page(reader, QUEUE, ChildrenQuery(after="item50"))).page.names == ("item99",)
+
+
+@pytest.mark.parametrize(
+    ("granted", "denied", "expected_names", "expected_count"),
+    [("/", f"{QUEUE}/item01", (), LIMIT + 1), (f"{QUEUE}/item01", "/other", ("item01",), 1)],
+    ids=["one is denied", "one is granted"],
+)
+async def test_hidden_children_are_neither_counted_nor_listed(served, granted, denied, expected_names, expected_count):
+    server, cluster = served
+    server.put(f"{QUEUE}/item99", b"")
+    grants = {
+        Grant("yes", Role.VIEWER, users=("*",), paths=(granted,)),
+        Grant("no", None, users=("*",), paths=(denied,)),
+    }
+    reader = ClusterReader(cluster, ZnodePermissions(Permissions(frozenset(grants)), "c"), None)
+
+    page, _ = await ChildrenReader().page(reader, QUEUE)
+    (answer,) = await reader.bulk().children([QUEUE])
+    job = UsageJob(reader, "/")
+    await job.work()
+
+    assert (page.names, page.total) == (expected_names, expected_count)
+    assert (len(answer) if expected_names else answer.child_count) == expected_count
+    assert job.parts[0].huge_lists == {QUEUE: LIMIT}
+    assert QUEUE not in server.sent_lists

@@ -43,7 +43,8 @@ def test_every_http_client_uses_read_body() -> None:
     for path in PACKAGE.rglob("*.py"):
         source = path.read_text()
         if "aiohttp.ClientSession(" in source:
-            assert "read_body(" in source, f"{path}: read responses with zkdash.common.bodies.read_body"
+            is_limited = "read_body(" in source or "stream_body(" in source
+            assert is_limited, f"{path}: read responses with zkdash.common.bodies.read_body"
         if path != PACKAGE / "common/bodies.py":
             assert not OTHER_WAYS.search(source), f"{path}: read responses with zkdash.common.bodies.read_body"
 

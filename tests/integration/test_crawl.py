@@ -318,6 +318,8 @@ async def test_crawl_returns_paths_relative_to_the_cluster(tree: Tree) -> None:
     tree.make("/a/b")
     async with reading(tree.server.address) as client:
         container = SimpleNamespace(
-            ZooKeeper=SimpleNamespace(Client=client), _to_server_path=lambda path: tree.root + path
+            ZooKeeper=SimpleNamespace(Client=client),
+            _to_server_path=lambda path: tree.root + path,
+            max_unasked_children=100,
         )
         assert paths_of([batch async for batch in crawl(container, "/a", data=False)]) == ["/a", "/a/b"]

@@ -168,7 +168,8 @@ async def test_a_thousand_znodes_in_one_request(tree: Tree) -> None:
     async with reading(tree.server.address) as client:
         results = await client.ask(MultiRead([GetData(f"{tree.root}/a", None)] * 1000))
         assert {value for value, _ in results} == {b"x" * 100}
-        assert await client.ask(MultiRead([])) == []
+        with pytest.raises(ValueError, match="at least one"):  # it could crash a ClickHouse Keeper
+            await client.ask(MultiRead([]))
 
 
 @pytest.mark.usefixtures("modern")

@@ -140,7 +140,7 @@ def test_page_says_that_servers_are_too_old(zookeeper: ZooKeeperServer, records:
     if records:
         pytest.skip("only servers before 3.6 are too old")
     dash = zkdash(config=CONFIG.format(address=zookeeper.address)).start()
-    text = "Recording changes requires ZooKeeper 3.6 or later."
+    text = "Recording changes requires Apache ZooKeeper 3.6 or later."
     block_until(lambda: text in dash.get("/clusters/prod/changes").text, text)
 
 

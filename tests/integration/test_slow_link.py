@@ -3,7 +3,7 @@
 import contextlib
 import re
 import threading
-import time
+from datetime import UTC, datetime, timedelta
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
@@ -70,7 +70,7 @@ def test_watch_rests_with_a_gap_and_without_an_outage_while_its_rule_polls(own_s
         link.throttle(LINK_BYTES_PER_S)
         with writing(writer):
             (gap,) = dash.wait_for(list_open_gaps, 2 * patience_s(), "a gap")
-            paused_at_ms = 1000 * time.time()
+            paused_at = datetime.now(UTC)
             dash.wait_for(lambda: "is paused" in dash.get("/clusters/c/changes").text, patience_s(), "its reason")
             dash.wait_for(lambda: not count_watches(own_server), patience_s(), "the end of the watch")
 
@@ -79,7 +79,9 @@ def test_watch_rests_with_a_gap_and_without_an_outage_while_its_rule_polls(own_s
                 lambda: "failed /jobs/second" in dash.get("/api/v1/incidents?open=1").text, 2 * patience_s(), "an alert"
             )
 
-    assert gap["from"] < paused_at_ms - 5000, "it begins with the events that were still queued"
+    assert datetime.fromisoformat(gap["from"]) < paused_at - timedelta(seconds=5), (
+        "it begins with the events that were still queued"
+    )
     assert dash.cluster("c")["session_id"] == session
     assert [event["cause"] for event in dash.events("c", kind="state")] == ["starting", "connected"]
     assert hook.hits == []

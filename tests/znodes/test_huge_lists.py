@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError
@@ -12,18 +13,25 @@ from zkdash.apps.application import application_types
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.search import add_known_applications, find_applications
 from zkdash.apps.znode_rules import describe_unchecked, evaluate_path, to_application
+from zkdash.common.events import State
 from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig
 from zkdash.features.recorder.changes import KnownZnode
 from zkdash.features.recorder.subtree import record_differences
+from zkdash.features.znodes.crawls import _create_whole_job
+from zkdash.features.znodes.usage import UsageQuery
 from zkdash.znodes.children import ChildrenLister, ChildrenReader
 from zkdash.znodes.compare import CompareJob, IgnoreRules
+from zkdash.znodes.export import _read_batches_across_outages
+from zkdash.znodes.jobs import Phase
 from zkdash.znodes.pages import ChildrenQuery
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.search import SearchJob, parse_search
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.znodes.usage import UsageJob
-from zkdash.zookeeper import HugeList
+from zkdash.znodes.walk import TreeWalk
+from zkdash.zookeeper import MAX_UNASKED_CHILDREN, ClusterUnavailable, HugeList
 from zkdash.zookeeper.bulk_reads import BulkReads
+from zkdash.zookeeper.read_pipeline import NO_STAT
 
 LIMIT = 50
 QUEUE = "/apps/queue"
@@ -188,3 +196,32 @@ async def test_hidden_children_are_neither_counted_nor_listed(served, granted, d
     assert (len(answer) if expected_names else answer.child_count) == expected_count
     assert job.parts[0].huge_lists == {QUEUE: LIMIT}
     assert QUEUE not in server.sent_lists
+
+
+@pytest.mark.parametrize(
+    ("child_count", "expected_attempts"), [(MAX_UNASKED_CHILDREN, 2), (MAX_UNASKED_CHILDREN + 1, 1)]
+)
+async def test_export_does_not_take_a_huge_list_to_the_next_server(child_count, expected_attempts):
+    reads = Mock(
+        size=10,
+        first_data=AsyncMock(return_value=[(b"", NO_STAT._replace(numChildren=child_count))]),
+        first_children=AsyncMock(side_effect=ClusterUnavailable("c", State.SUSPENDED, 0, "closed by server")),
+        wait_until_connected=AsyncMock(side_effect=[True, False]),
+    )
+
+    with pytest.raises(ClusterUnavailable):
+        async for _ in _read_batches_across_outages(reads, TreeWalk(reads, "/", data=True), wait_s=60):
+            pass
+
+    assert reads.first_children.await_count == expected_attempts
+
+
+async def test_page_does_not_take_a_huge_list_to_the_next_server(served):
+    _, cluster = served
+    query = UsageQuery(ClusterReader(cluster, EVERYTHING, None))
+    ordinary, whole = query.create_job(), _create_whole_job(query)
+    for job in (ordinary, whole):
+        job.phase = Phase.FAILED
+        job.parts[0].is_disconnected = True
+
+    assert (ordinary.can_recover, whole.can_recover) == (True, False)

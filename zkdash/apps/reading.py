@@ -388,7 +388,8 @@ class ApplicationWatcher:
         try:
             while self._clusters.get(self._cluster) is container and self._get_application() == application:
                 await self._wakeup.sleep(POLL_INTERVAL_S)
-                interval_s = POLL_INTERVAL_S if _may_miss_changes(subscriptions) else FULL_READ_INTERVAL_S
+                is_shallow = any(subscription.shallow for subscription in subscriptions)
+                interval_s = POLL_INTERVAL_S if is_shallow else FULL_READ_INTERVAL_S
                 if time.monotonic() - read_all_at >= interval_s:
                     read_all_at = time.monotonic()
                     self._pending_changes = [EVERYTHING_CHANGED]

@@ -178,7 +178,7 @@ class CompareJob(Job):
     @property
     def can_recover(self) -> bool:
         are_both_connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
-        return self.phase is Phase.FAILED and self._is_disconnected and are_both_connected
+        return self.phase is Phase.FAILED and self.may_recover and self._is_disconnected and are_both_connected
 
     def close(self) -> None:
         self.records.close()

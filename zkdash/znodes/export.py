@@ -142,6 +142,8 @@ async def _read_batches_across_outages(
             async for batch in walk.read_batches():
                 yield batch
         except ClusterUnavailable as error:
+            if walk.is_reading_huge_list:
+                raise  # if that has crashed one server, it would crash the next
             has_started = walk.seen > 0
             if not has_started or error.timed_out or not await reads.wait_until_connected(wait_s):
                 raise

@@ -64,6 +64,7 @@ class Job(Version, ABC):
         self.began_at = now_ms()
         self.ended_at: int | None = None
         self.reads_huge_lists = False
+        self.may_recover = True
         self.viewers = 0
         self.was_abandoned = False
         self.stop_after_last_viewer = False
@@ -82,8 +83,8 @@ class Job(Version, ABC):
 
     @property
     def is_whole(self) -> bool:
-        """Whether it certainly leaves out no huge list."""
-        return self.reads_huge_lists or (self.phase is Phase.DONE and not any(part.huge_lists for part in self.parts))
+        """Whether it's known to leave out no huge list."""
+        return self.reads_huge_lists or all(part.is_without_huge_lists for part in self.parts)
 
     @abstractmethod
     def close(self) -> None:
@@ -305,6 +306,17 @@ class ReadSubtree:
     def name(self) -> str:
         return self.cluster.name
 
+    @property
+    def progress(self) -> CrawlProgress:
+        raise NotImplementedError
+
+    @property
+    def is_without_huge_lists(self) -> bool:
+        """Whether it has been read without meeting one, or is too small to have one."""
+        total = self.progress.total
+        is_small = total is not None and not self.cluster.is_huge(total)
+        return not self.huge_lists and (is_small or self.phase is Phase.DONE)
+
 
 class CompressedCandidate(NamedTuple):
     """A znode that matches a search if its decompressed data does. `hit` is its record so far."""
@@ -360,7 +372,7 @@ class CrawlJob(Job):
 
     @property
     def can_recover(self) -> bool:
-        if self.phase is not Phase.FAILED:
+        if self.phase is not Phase.FAILED or not self.may_recover:
             return False
         return any(crawl.is_disconnected and crawl.cluster.status.state is State.CONNECTED for crawl in self.parts)
 

@@ -18,7 +18,7 @@ from kazoo.security import ACL
 
 from zkdash.znodes import sorting
 from zkdash.znodes.reader import ACCESS_DENIED, NAME_ONLY_STAT
-from zkdash.zookeeper import HugeList, ReplyTooLarge, paths
+from zkdash.zookeeper import MAX_UNASKED_CHILDREN, HugeList, ReplyTooLarge, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 DENIED = "no read permission"
@@ -93,6 +93,7 @@ class TreeWalk:
         self.denied = 0
         self.too_large = 0
         self.huge_lists: dict[str, int] = {}
+        self.is_reading_huge_list = False
         self.gone = 0
 
     async def read_batches(self) -> AsyncIterator[list[WalkedZnode]]:
@@ -223,7 +224,9 @@ class TreeWalk:
 
     async def _read_children(self, entries: list[_Entry]) -> None:
         stats = {entry.znode.path: entry.znode.stat for entry in entries if entry.znode.stat is not None}
+        self.is_reading_huge_list = any(stat.numChildren > MAX_UNASKED_CHILDREN for stat in stats.values())
         answers = await self._reads.first_children([entry.znode.path for entry in entries], stats)
+        self.is_reading_huge_list = False
         for entry, answer in zip(entries, answers, strict=False):
             if isinstance(answer, Exception):
                 self._note_failure(entry, answer)

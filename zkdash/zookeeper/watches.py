@@ -55,6 +55,8 @@ RETRY_AFTER_REFUSAL_S = 2.0
 POLL_INTERVAL_S = 5.0
 MAX_CHILDREN_FOR_ONE_SHOT = 10_000
 """Setting a one-shot watch on a znode's children lists them all, after each of their changes."""
+MAX_NAMES_PER_S = 50_000
+"""How fast one-shot watches may list children that keep changing."""
 MAX_RECENT_EVENTS = 2000
 """How many of the last events decide which watches are the busiest."""
 MIN_BUSY_SHARE = 0.1
@@ -124,6 +126,7 @@ class OneShotWatches:
                 break
             if not state.has_child_watch:
                 state.has_child_watch = True
+                await asyncio.sleep(state.child_count / MAX_NAMES_PER_S)
                 try:
                     state.child_count = len(await self._client.get_children_async(path, watch=_ignore_event))
                 except NoNodeError:

@@ -268,7 +268,9 @@ async def _read_sorted_children(
     lister = request.app[CHILDREN_LISTER]
     stat = await lister.reader.read_if_huge(cluster, path)
     listing = await lister.page(cluster, path, children_query, limit, stat)
-    while listing.progress is not None and not has_disconnected(request):  # they are still being sorted
+    while (listing.progress is not None or listing.page.is_unlisted) and not has_disconnected(request):
+        if listing.page.is_unlisted:  # another huge list has displaced it while it was being sorted
+            stat = await lister.reader.read_if_huge(cluster, path)
         listing = await lister.page(cluster, path, children_query, limit, stat)
     if listing.problem:
         await cluster.stat(path)  # raises an error that says why

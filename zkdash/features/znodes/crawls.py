@@ -76,7 +76,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
         jobs.start_anew(query.key, query.create_job)
         raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "whole" and not is_for_share_link(request):
-        jobs.start_anew(query.key, partial(create_with_huge_lists, query.create_job))
+        jobs.start_anew(query.key, partial(_create_whole_job, query))
         raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "on":  # go on after a failure or a stop
         if (interrupted_job := jobs.find(query.key)) is not None:
@@ -90,6 +90,12 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
     with jobs.viewing(query.key, query.create_job) as job:
         await _wait_for_end(job, FIRST_RESULTS_TIMEOUT_S)
         return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
+
+
+def _create_whole_job(query: CrawlQuery[J]) -> J:
+    job = create_with_huge_lists(query.create_job)
+    job.may_recover = False  # if a huge list has crashed one server, it would crash the next
+    return job
 
 
 def _build_url_without_action(request: web.Request) -> str:

@@ -392,6 +392,7 @@ def crawl_to_json(crawl: ClusterCrawl | CompareSide) -> CrawlOfCluster:
         znodes=progress.znodes,
         total=progress.total,
         gone=progress.gone,
+        too_large=crawl.too_large + len(crawl.huge_lists),  # a list may become huge during a page's crawl
         elapsed=progress.elapsed_s,
     )
 

@@ -60,7 +60,7 @@ def load(tmp_path):
         ("*cardNumber, !giftCardNumber", ["my_card_number"], ["giftCardNumber", "gift_card_number"]),
         (f"{USUAL}, lastName", ["lastName", "last_name"], ["first_name"]),
         ("card_number, taxId, !cardNumber", ["card_number"], ["cardNumber"]),
-        ("taxId, !partitionToken", ["partition_token"], ["partitionToken"]),
+        ("taxId, !partitionToken", ["page_token"], ["partitionToken", "partition_token"]),
     ],
     ids=lambda value: value[-24:] if isinstance(value, str) else "",
 )

@@ -128,8 +128,8 @@ class MaskingConfig:
     fields: tuple[str, ...] = option("fields", ", ".join(DEFAULT_FIELDS), _parse_fields, form=Form.NAMES)
     """Fields whose values are hidden in JSON, YAML, XML, properties and other text: patterns with * and ?, separated by
     commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,
-    too. Fields that match a pattern after ! stay readable: write it in snake_case to cover all spellings. Your list
-    adds to this one, or replaces it if it has *password*."""
+    too. Fields that match a pattern after ! stay readable. Your list adds to this one, or replaces it if it has
+    *password*."""
     json_paths: tuple[str, ...] = option(
         "json_paths", "", partial(parse_restricting_list, MASKING_LIST_TYPES["json_paths"]), form=Form.NAMES
     )

@@ -170,6 +170,12 @@ def respell_in_snake_case(patterns: Sequence[str]) -> tuple[str, ...]:
     return (*secret, *exceptions) if secret else ()
 
 
+def respell_exceptions(patterns: Sequence[str]) -> list[str]:
+    """Return the exceptions in snake_case, except those whose name is listed as a secret in another spelling."""
+    respelled = [_pattern_to_snake_case(pattern) for pattern in patterns]
+    return [pattern for pattern in respelled if pattern.startswith("!") and pattern[1:] not in respelled]
+
+
 def _pattern_to_snake_case(pattern: str) -> str:
     parts = []
     for part in _CHARACTER_SET.split(pattern):

@@ -23,6 +23,7 @@ from zkdash.znodes.masking.fields import (
     FieldRule,
     Redaction,
     find_longest_word,
+    respell_exceptions,
     respell_in_snake_case,
     spell_for_binary_search,
 )
@@ -96,7 +97,8 @@ class MaskingRules:
         keywords = sorted({find_longest_word(pattern) for pattern in fields if not pattern.startswith("!")})
         keyword_regex = _build_keyword_regex(keywords)
         base64_keyword_regex = build_base64_expression(keywords)
-        self._field_names = FieldNames(config.fields, inherited_fields, respelled_fields)
+        own_fields = (*config.fields, *respell_exceptions(config.fields_as_written))
+        self._field_names = FieldNames(own_fields, inherited_fields, respelled_fields)
         self._possible_name = compile_re2(f"{NAME_CHARACTER}*{keyword_regex}{NAME_CHARACTER}*")
         self._names_in_binary = _compile_names_in_binary(fields)
         self._suspect_base64 = _compile_base64_around(base64_keyword_regex)

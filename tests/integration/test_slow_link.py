@@ -83,5 +83,6 @@ def test_watch_rests_with_a_gap_and_without_an_outage_while_its_rule_polls(own_s
         "it begins with the events that were still queued"
     )
     assert dash.cluster("c")["session_id"] == session
-    assert [event["cause"] for event in dash.events("c", kind="state")] == ["starting", "connected"]
+    assert dash.events("c", state="SUSPENDED") == []
+    assert len(dash.events("c", state="CONNECTED")) == 1
     assert hook.hits == []

@@ -84,7 +84,7 @@ class Job(Version, ABC):
     @property
     def is_whole(self) -> bool:
         """Whether it's known to leave out no huge list."""
-        return self.reads_huge_lists or all(part.is_without_huge_lists for part in self.parts)
+        return self.reads_huge_lists or (self.phase is Phase.DONE and not any(part.huge_lists for part in self.parts))
 
     @abstractmethod
     def close(self) -> None:
@@ -305,17 +305,6 @@ class ReadSubtree:
     @property
     def name(self) -> str:
         return self.cluster.name
-
-    @property
-    def progress(self) -> CrawlProgress:
-        raise NotImplementedError
-
-    @property
-    def is_without_huge_lists(self) -> bool:
-        """Whether it has been read without meeting one, or is too small to have one."""
-        total = self.progress.total
-        is_small = total is not None and not self.cluster.is_huge(total)
-        return not self.huge_lists and (is_small or self.phase is Phase.DONE)
 
 
 class CompressedCandidate(NamedTuple):

@@ -330,7 +330,7 @@ async def search(request: web.Request) -> web.StreamResponse:
             text="Specify at least one criterion: name, data, owner, newer, older, larger or smaller."
         )
 
-    with _view_current_job(request, query.key, query.create_job) as job:
+    with await _view_current_job(request, query.key, query.create_job) as job:
         return await stream(request, JSON_LINES, _stream_results(job, job.hits, lambda: summarize_search(job)))
 
 
@@ -356,18 +356,21 @@ async def compare(request: web.Request) -> web.StreamResponse:
         usage_hint = "Specify the subtrees to compare: left=CLUSTER:/path and right=CLUSTER:/path."
         raise web.HTTPBadRequest(text=" ".join(problems.values()) or usage_hint)
 
-    with _view_current_job(request, query.key, query.create_job) as job:
+    with await _view_current_job(request, query.key, query.create_job) as job:
         return await stream(request, JSON_LINES, _stream_results(job, job.records, lambda: summarize_comparison(job)))
 
 
-def _view_current_job(request: web.Request, key: Hashable, create_job: Callable[[], J]) -> AbstractContextManager[J]:
+async def _view_current_job(
+    request: web.Request, key: Hashable, create_job: Callable[[], J]
+) -> AbstractContextManager[J]:
     """Open a job that reads the whole tree, and read again if its results are old."""
     jobs = request.app[CRAWLS].jobs
     create_whole_job = partial(create_with_huge_lists, create_job)
-    job = jobs.find(key)
+    while (job := jobs.find(key)) is not None and not job.is_whole and not job.phase.ended:
+        await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)  # a page's job may turn out to be whole
     if job is not None and (is_outdated(job) or not job.is_whole):
         if job.viewers:  # they keep their results
-            return _view_current_job(request, ("again", key), create_job)
+            return await _view_current_job(request, ("again", key), create_job)
         jobs.start_anew(key, create_whole_job)
     return jobs.viewing(key, create_whole_job)
 
@@ -392,7 +395,6 @@ def crawl_to_json(crawl: ClusterCrawl | CompareSide) -> CrawlOfCluster:
         znodes=progress.znodes,
         total=progress.total,
         gone=progress.gone,
-        too_large=crawl.too_large + len(crawl.huge_lists),  # a list may become huge during a page's crawl
         elapsed=progress.elapsed_s,
     )
 
@@ -409,7 +411,7 @@ async def get_usage(request: web.Request) -> UsageJson:
     if not cluster.is_connected():
         await cluster.stat(query.path)  # raises an error that says why
 
-    with _view_current_job(request, query.key, query.create_job) as job:
+    with await _view_current_job(request, query.key, query.create_job) as job:
         while not job.phase.ended and not has_disconnected(request):
             await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)
 

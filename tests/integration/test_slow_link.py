@@ -27,15 +27,13 @@ severity = warning
 
 @contextlib.contextmanager
 def writing(client):
-    """Cause about a megabyte of events per second."""
+    """Cause up to a megabyte of events per second."""
     is_done = threading.Event()
 
     def write():
-        while not is_done.wait(0.1):
-            transaction = client.transaction()
-            for _ in range(20):
-                transaction.set_data(BUSY_PATH, b"")
-            transaction.commit()
+        while not is_done.wait(0.02):
+            for reply in [client.set_async(BUSY_PATH, b"") for _ in range(4)]:
+                reply.get()
 
     thread = threading.Thread(target=write)
     thread.start()

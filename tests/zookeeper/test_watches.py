@@ -19,6 +19,7 @@ from kazoo.exceptions import (
 from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
+from tests.support.deadlines import patience_s
 from tests.support.fakes.clock import skip_ahead
 from tests.support.until import until
 from zkdash.zookeeper.pauses import MIN_PAUSE_S
@@ -350,6 +351,7 @@ async def test_only_the_busy_watch_rests_and_its_listeners_poll():
     assert busy.take() == [GAP]
     assert quiet.take() == [ZnodeChange(ChangeKind.GAP, "/b")]
     assert quiet.missed_since is not None, "its events were in the same queue"
+    await asyncio.wait_for(quiet.pause.sleep(3600), patience_s())
 
     skip_ahead(POLL_INTERVAL_S)
     assert await until(busy.take) == [GAP]

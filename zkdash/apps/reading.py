@@ -343,6 +343,7 @@ class ApplicationWatcher:
         self._on_snapshot = on_snapshot
         self._pending_changes: list[ZnodeChange] = []
         self._wakeup = Wakeup()
+        self._pause = Wakeup()
         self._first_read = asyncio.Event()
         self._task = asyncio.create_task(self._follow_forever())
 
@@ -382,6 +383,8 @@ class ApplicationWatcher:
         subscriptions: list[Subscription] = []
         for subtree in application.places:
             subscriptions += [watch(container, path, recursive=True) for path in subtree.paths_to_watch]
+        for subscription in subscriptions:
+            subscription.pause = self._pause
         listeners = [asyncio.create_task(self._collect_changes(subscription)) for subscription in subscriptions]
 
         read_all_at = time.monotonic()
@@ -428,7 +431,8 @@ class ApplicationWatcher:
         except Exception:
             await pause_after_work(started_at, PAUSE_FACTOR)  # the caller reads everything again
             raise
-        await pause_after_work(started_at, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S, max_pause_s)
+        pause_s = max(MIN_PAUSE_BETWEEN_READS_S, PAUSE_FACTOR * (time.monotonic() - started_at))
+        await self._pause.sleep(min(pause_s, max_pause_s))
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:

@@ -38,6 +38,7 @@ from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.common.tasks import Wakeup
 from zkdash.zookeeper.paths import ancestors
 from zkdash.zookeeper.pauses import MIN_PAUSE_S, choose_pause_s
 from zkdash.zookeeper.protocol import INT, AddWatch, RemoveWatches, SetWatches2, WatchMode
@@ -192,6 +193,8 @@ class Subscription:
         self.is_resting = False
         self.missed_since: float | None = None
         """From when on (monotonic) changes were lost with a server's backlog. A listener that needs it resets it."""
+        self.pause = Wakeup()
+        """For a listener's pause after a slow read. It ends with a backlog, because that is why the read was slow."""
         self._on_close: Callable[[Subscription], None] | None = on_close
         self._queue: deque[ZnodeChange] = deque()
         self._waiting_reader: asyncio.Future[None] | None = None
@@ -367,6 +370,7 @@ class Watches:
         """
         for subscription in chain.from_iterable(self._subscriptions_by_path.values()):
             subscription.missed_since = subscription.missed_since or time.monotonic() - missed_s
+            subscription.pause.wake()
 
         now = asyncio.get_running_loop().time()
         self._last_rest_s = choose_pause_s(self._last_rest_s, now - self._last_rest_ends_at)

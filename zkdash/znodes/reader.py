@@ -484,6 +484,9 @@ class VisibleBulkReads(BulkReads):
         # The other stats don't count hidden children, which the server lists, too.
         true_stats = {path: stat for path, stat in stats.items() if self._reader.may_see_all(path)}
         children = await super().first_children(znode_paths, true_stats)
+        if self._sees_all:
+            return children
+
         znode_paths = znode_paths[: len(children)]
         answers = self._report_hidden_as_missing(znode_paths, children)
         return [await self._to_visible_children(*pair) for pair in zip(znode_paths, answers, strict=True)]

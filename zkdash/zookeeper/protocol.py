@@ -37,6 +37,8 @@ MULTI_HEADER = struct.Struct("!iBi")
 RESULT_HEADER = struct.Struct("!iBii")
 """A result's MULTI_HEADER, and then the length of its value, the number of its names, or its error."""
 STAT = struct.Struct("!qqqqiiiqiiq")
+CHILD_COUNT = struct.Struct("!i8x")
+"""The end of a stat: numChildren, and the pzxid as padding."""
 MULTI_END = MULTI_HEADER.pack(-1, True, -1)
 ERROR_TYPE = -1
 NOT_SERVING_ERRORS = frozenset({ConnectionLoss.code, OperationTimeoutError.code, SessionExpiredError.code})
@@ -286,6 +288,8 @@ def parse_result(result: bytes) -> Result:
         return value, ZnodeStat._make(STAT.unpack_from(result, -STAT.size))
     if opcode == ERROR_TYPE:
         return to_kazoo_error(length)
+    if result is NO_CHILDREN:
+        return []
     try:
         return [name.decode() for name in read_names(result, RESULT_HEADER.size, length)[0]]
     except UnicodeDecodeError as error:

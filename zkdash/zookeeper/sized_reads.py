@@ -21,6 +21,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.zookeeper import HugeList
 from zkdash.zookeeper.protocol import (
+    CHILD_COUNT,
     MULTI_HEADER,
     NO_CHILDREN,
     RESULT_HEADER,
@@ -146,12 +147,10 @@ class _SetReader:
         for index, value in zip(indexes, values, strict=False):
             if not isinstance(value, bytes) or get_opcode(value) != GetData.type:
                 self._results[index] = value  # listing needs the same permission, and would fail in the same way
-                continue
-            stat = ZnodeStat._make(STAT.unpack_from(value, -STAT.size))
-            if stat.numChildren:
-                self.note_stat(index, stat)
-            else:
+            elif CHILD_COUNT.unpack_from(value, -CHILD_COUNT.size) == (0,):
                 self._results[index] = NO_CHILDREN
+            else:
+                self.note_stat(index, ZnodeStat._make(STAT.unpack_from(value, -STAT.size)))
 
     async def read_in_random_order(self) -> None:
         """Read a large set in growing batches, for as long as its znodes are small."""
@@ -202,7 +201,11 @@ class _SetReader:
 
     async def read_rest_in_order(self) -> list[RawResult]:
         """Read what is missing after its stats, and return the first results, up to MAX_SET_BYTES."""
-        results: list[RawResult] = []
+        results = [result for result in self._results if result is not None]
+        if len(results) == len(self._results) and self._received_bytes < MAX_SET_BYTES:
+            return results
+
+        results = []
         total_bytes = 0
         while len(results) < len(self._results) and total_bytes < MAX_SET_BYTES:
             result = self._results[len(results)]

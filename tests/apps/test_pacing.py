@@ -33,7 +33,7 @@ async def test_neither_members_nor_pages_nor_a_reconnect_shorten_the_pause_after
         clock.now += 1
         state.member_watches = {"/members": Mock()}
         desk.apps._start_read_if_due(desk.container, asyncio.Semaphore())
-        desk.apps.start_refresh_if_older("prod", max_age_s=0)
+        assert desk.apps.start_refresh_if_older("prod", max_age_s=0), "a page must show the reading's age meanwhile"
         await asyncio.sleep(0)
 
     assert started_at[1] == 1000 + 20 + 40

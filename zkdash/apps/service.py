@@ -87,11 +87,6 @@ class _ClusterState:
     member_watches: dict[str, Subscription] = field(default_factory=dict)
     """The watches of the znodes that show which members and leaders are alive, by path."""
 
-    def needs_read(self, max_age_s: float) -> bool:
-        """Return whether the last read is older, and long enough ago for what it cost."""
-        now = time.monotonic()
-        return now - self.last_read_at > max_age_s and now >= self.pause_ends_at
-
     def set_member_watches(self, container: ClusterContainer, member_paths: set[str]) -> None:
         """Watch these znodes, and no others any more."""
         for path in self.member_watches.keys() - member_paths:
@@ -166,11 +161,14 @@ class ApplicationService(Service):
         return state.applications
 
     def start_refresh_if_older(self, cluster: str, max_age_s: float) -> bool:
-        """Like `refresh_if_older`, in the background. Returns whether the data is older."""
+        """Like `refresh_if_older`, in the background and after the pause. Returns whether the data is older."""
         state = self._states_by_cluster.get(cluster)
-        if state is not None and not state.needs_read(max_age_s):
+        now = time.monotonic()
+        if state is not None and now - state.last_read_at <= max_age_s:
             return False
-        if cluster not in self._requested_read_by_cluster:
+        if state is not None and now < state.pause_ends_at:
+            state.next_read_at = min(state.next_read_at, state.pause_ends_at)
+        elif cluster not in self._requested_read_by_cluster:
             read = asyncio.create_task(self._refresh_and_log_errors(cluster, max_age_s))
             read.add_done_callback(lambda _: self._requested_read_by_cluster.pop(cluster))
             self._requested_read_by_cluster[cluster] = read

@@ -34,8 +34,14 @@ async def site(tmp_path: Path, tree: Tree) -> AsyncIterator[Site]:
             del site.platform.apps.refresh_if_older, site.platform.apps.start_refresh_if_older  # use the real ones
             assert OLD in await site.text(LIST)
             tree.client.delete(f"{tree.root}/kafka/brokers/ids/2")
-            site.platform.apps._states_by_cluster["prod"].last_read_at -= 30
+            age_reading(site)
             yield site
+
+
+def age_reading(site: Site) -> None:
+    state = site.platform.apps._states_by_cluster["prod"]
+    state.last_read_at -= 30
+    state.pause_ends_at -= 30
 
 
 def hold_readings(site: Site) -> asyncio.Lock:
@@ -90,7 +96,7 @@ async def test_age_does_not_reveal_that_a_hidden_lock_exists(site: Site, tree: T
     site.platform.access.person = may(grant(Role.VIEWER, "/locks/mine"))
 
     for name in ("missing", "hidden", "mine"):
-        site.platform.apps._states_by_cluster["prod"].last_read_at -= 30
+        age_reading(site)
         assert ("Last read" in await site.text(f"{LIST}/locks?path=/locks/{name}")) == (name == "mine")
 
 

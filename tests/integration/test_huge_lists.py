@@ -43,11 +43,13 @@ async def test_tree_offers_the_list_with_its_cost_but_not_in_a_team_view(site):
         view = await share_team_view(root, "prod", paths="/")
         for url in ("", "?tab=children&filter=doc", "?tree=more", "?complete=1&path=/doc", "/doc-000001"):
             assert CHILD not in await read(root, f"/clusters/prod/znodes{url}")
+        assert "too many children to suggest" in await read(root, "/go?at=prod&q=/doc")
         assert "list=1" not in await read(stranger, f"{view}/clusters/prod/znodes")
         assert (await stranger.get(f"{view}/clusters/prod/znodes?list=1")).status == 404
 
         page = await read(root, "/clusters/prod/znodes")
         assert "of free heap" in page
+        assert "View as JSON (about 10 MB of server heap)" in page
         listed = await read(root, find_link(page, "List children"))
 
     assert listed.count(f">{CHILD}<") == 2, "in the tree and in the table"
@@ -63,6 +65,7 @@ async def test_search_includes_the_list_on_request_and_the_api_always(site):
 
         page = await until(search)
         assert "Partly checked" in page
+        assert "No matches in what was searched" in page
         assert CHILD not in page
         api = "/api/v1/clusters/prod"
         for url in ("/api/v1/search?name=doc", f"{api}/znodes?sort=size", f"{api}/export", f"{api}/usage"):

@@ -317,5 +317,6 @@ async def test_suggested_znodes_are_counted_if_there_are_more(own_site: Site, mo
     monkeypatch.setattr(
         own_site["prod"], "children", AsyncMock(return_value=([f"s{n:02}" for n in range(12)], EMPTY_STAT))
     )
+    monkeypatch.setattr(own_site["prod"], "stat", AsyncMock(return_value=EMPTY_STAT._replace(numChildren=12)))
     assert (await own_site.text("/go?q=prod:/s")).count("prod · 4 more") == 1
     assert "prod · " not in await own_site.text("/go?q=prod:/s1")

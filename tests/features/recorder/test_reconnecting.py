@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.until import until
 from zkdash.common.tasks import cancel
-from zkdash.features.recorder import listening
+from zkdash.features.recorder import listening, subtree
 from zkdash.zookeeper.observer import CannotListen, FellBehind, NewTransactions, TransactionsMissed
 
 
@@ -83,3 +83,18 @@ async def test_observer_that_burdens_a_server_pauses_and_tries_no_other(
     assert recorder.problem.startswith("zkdash has paused observing for 30 s")
     assert recorder.observed_server == ""
     assert [work.args[0] for work in recorder._queue if work.func == recorder._store_gap_starts] == gap_starts
+
+
+@pytest.mark.parametrize(("pause_s", "is_announced"), [(1, False), (64, True)])
+async def test_long_pause_after_slow_reads_is_shown_while_it_lasts(pause_s, is_announced):
+    shown = []
+    unused = dict.fromkeys(("store", "writer_lookup", "get_masking_rules", "now", "previous_run_ended_at"))
+    recorder = subtree.SubtreeRecorder(
+        SimpleNamespace(name="a"), "/large", publish_update=lambda: shown.append(recorder.problem), **unused
+    )
+    subscription = SimpleNamespace(pause=AsyncMock())
+
+    await recorder._pause(subscription, pause_s)
+
+    subscription.pause.sleep.assert_awaited_once_with(pause_s)
+    assert ["Recording of /large is behind" in problem for problem in shown] == [True, False] * is_announced

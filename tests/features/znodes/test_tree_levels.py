@@ -9,12 +9,14 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from tests.support.website.site import running_site
 from zkdash.common.events import State
+from zkdash.features.recorder.restore import EMPTY_STAT
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 
 
 async def test_unreadable_level_is_a_single_row(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod") as site:
         children = site["prod"].children = AsyncMock()
+        site["prod"].stat = AsyncMock(return_value=EMPTY_STAT._replace(numChildren=1))
         for error, status, message in (
             (NoNodeError(), 404, "Znode not found"),
             (NoAuthError(), 403, "No read permission"),

@@ -45,5 +45,5 @@ async def test_name_typed_as_it_is_shown_leads_to_its_znode(typed: str, expected
 )
 def test_search_for_wildcards_as_text_offers_the_pattern(typed: dict[str, str], advice: str) -> None:
     query = SearchQuery(parse_search(typed), clusters=())
-    job = SimpleNamespace(phase="done")
+    job = SimpleNamespace(phase="done", parts=[])
     assert advice in fragment("znodes/_search_results.html", query=query, job=job, hits=[], page=1, pages=1)

@@ -320,9 +320,9 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed_tex
     except (NoNodeError, NoAuthError, InvalidPath):
         return []
     except (ClusterUnavailable, TimeoutError):
-        typed_path = paths.join(path, prefix) if prefix else path
-        href = urls.url_for_znode(cluster.name, typed_path)
-        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} timed out", is_monospace=True)]
+        return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} timed out")]
+    if children_page.is_unlisted:
+        return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} · too many children to suggest")]
 
     exact_match_first = sorted(children_page.names, key=lambda name: name != prefix)
     completed_paths = [paths.join(path, name) for name in exact_match_first]
@@ -335,6 +335,11 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed_tex
     if unlisted_count := children_page.matching - children_page.end:
         hits[-1] = replace(hits[-1], note=f"{cluster.label} · {unlisted_count:,} more")
     return hits
+
+
+def _offer_typed_path(cluster: ClusterReader, parent: str, name: str, note: str) -> Hit:
+    path = paths.join(parent, name) if name else parent
+    return Hit(escape_invisible(path), urls.url_for_znode(cluster.name, path), note, is_monospace=True)
 
 
 async def _find_clients(

@@ -19,11 +19,11 @@ from zkdash.common import StartError
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.services import Service
+from zkdash.common.storable import is_long_key
 from zkdash.common.tasks import later
 from zkdash.store import Store
 from zkdash.store import applications as queries
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.keys import is_long_key
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.workers import Worker
 

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
+from zkdash.common.storable import fit_key
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.firing import RuleKey, RuleState
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Level, Rule
-from zkdash.store.keys import fit_key
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications

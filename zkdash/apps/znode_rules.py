@@ -26,12 +26,12 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.spans import MINUTE_MS
+from zkdash.common.storable import fit_key, is_shortened
 from zkdash.common.words import count, listed
 from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
 from zkdash.rules.engine import RuleEngine, RuleTracker
 from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, SettingsLookup
 from zkdash.rules.rule import UNKNOWN, Evaluation
-from zkdash.store.keys import fit_key, is_shortened
 from zkdash.zookeeper import HUGE_LIST, paths
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from typing import Any
 
+from zkdash.common.storable import to_storable_text
 from zkdash.ensemble.samples import Sample, get_metric
-from zkdash.store.rows import to_storable_text
 from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS
 
 _MAX_INT64 = 2**63 - 1

@@ -13,6 +13,7 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.events import Cause, State
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS
+from zkdash.common.storable import to_storable_text
 from zkdash.ensemble.failures import summarize_votes
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
@@ -23,7 +24,7 @@ from zkdash.history.rows import to_storable_name
 from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.store import Store, events, server_history
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import from_row, to_row, to_storable_text
+from zkdash.store.rows import from_row, to_row
 from zkdash.store.workers import BatchWriter
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.facts import ClusterFacts

@@ -12,6 +12,7 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, Text, to_phrases
 from zkdash.common.services import Service
+from zkdash.common.storable import fit_key
 from zkdash.config import Config
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.notifications import may_send_names
@@ -25,7 +26,6 @@ from zkdash.rules.firing import (
     find_pending_rules,
 )
 from zkdash.rules.rule import Evaluation, Level, Rule, read_level
-from zkdash.store.keys import fit_key
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 

@@ -23,13 +23,12 @@ from sqlalchemy.exc import DBAPIError, IntegrityError
 
 from zkdash.common import StartError
 from zkdash.common.progress import Progress
+from zkdash.common.storable import SAFE_KEY_BYTES, shorten_key, to_storable_text
 from zkdash.store import Store, postgresql_restore, schema
 from zkdash.store.backup import check_backup, read_as_current_version
 from zkdash.store.errors import explain_error
-from zkdash.store.keys import SAFE_KEY_BYTES, shorten_key
 from zkdash.store.postgresql_connection import DRIVER_ERRORS
 from zkdash.store.revocations import RestoredAccess, keep_revocations
-from zkdash.store.rows import to_storable_text
 from zkdash.store.schema import Connection
 
 _TABLES_NOT_MOVED = (schema.compatibility, schema.leases, schema.replicas)

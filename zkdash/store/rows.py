@@ -49,8 +49,3 @@ def _find_enum_fields(dataclass_type: type) -> Mapping[str, type[enum.Enum]]:
         if isinstance(field_type, type) and issubclass(field_type, enum.Enum):
             enum_types[name] = field_type
     return enum_types
-
-
-def to_storable_text(text: str) -> str:
-    """Replace characters that PostgreSQL or UTF-8 can't store: NUL and lone surrogates."""
-    return text.encode("utf-8", "replace").decode().replace("\0", "\ufffd")

@@ -13,8 +13,9 @@ from typing import Any
 
 from zkdash.common.events import Cause, Observation, State
 from zkdash.common.sentences import Sentence
+from zkdash.common.storable import to_storable_text
 from zkdash.ensemble.failures import ProvenOutage
-from zkdash.store.rows import Row, from_row, to_row, to_storable_text
+from zkdash.store.rows import Row, from_row, to_row
 from zkdash.zookeeper.states import signed
 
 _MAX_TEXT_CHARS = 2_000

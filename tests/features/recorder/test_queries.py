@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
+from zkdash.common.storable import fit_key
 from zkdash.features.recorder import queries, subtree
 from zkdash.features.recorder.changes import (
     Change,
@@ -19,7 +20,6 @@ from zkdash.features.recorder.changes import (
     value_to_columns,
 )
 from zkdash.store import Store
-from zkdash.store.keys import fit_key
 
 LONG_PATH = "/a/" + random.Random(1).randbytes(6_000).hex()
 

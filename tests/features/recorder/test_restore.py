@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
+from zkdash.common.storable import fit_key
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.restore import (
     build_change_commands,
@@ -13,7 +14,6 @@ from zkdash.features.recorder.restore import (
     find_differences,
     to_exported_znodes,
 )
-from zkdash.store.keys import fit_key
 from zkdash.znodes.export import ExportOptions, export_known
 from zkdash.znodes.masking import MARK_BYTES
 

@@ -14,6 +14,7 @@ from zkdash.alerts.wording import describe_known_impact, describe_observation, f
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity, explain
+from zkdash.common.storable import is_shortened
 from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.failures import FirstStep
@@ -23,7 +24,6 @@ from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.wording import describe_zookeeper, name_problem
-from zkdash.store.keys import is_shortened
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.applications import find_application, summarize_problems
 from zkdash.web.components.cluster_status import ServerMark, list_server_marks

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.store.rows import Row, from_row, to_row, to_storable_text
+from zkdash.common.storable import to_storable_text
+from zkdash.store.rows import Row, from_row, to_row
 from zkdash.zookeeper.observer import ZnodeWrite
 from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.states import signed

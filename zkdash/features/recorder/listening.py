@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
+from zkdash.common.storable import to_storable_text
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import (
     NO_ZXID,
@@ -41,7 +42,7 @@ from zkdash.features.recorder.subtree import (
     record_differences,
 )
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import Row, to_storable_text
+from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.crawl import CrawlStopped

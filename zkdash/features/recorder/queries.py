@@ -10,10 +10,10 @@ from sqlalchemy import delete, false, func, insert, or_, select, update
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import ColumnElement, Select
 
+from zkdash.common.storable import fit_key, is_long_key
 from zkdash.features.recorder.changes import NO_ZXID
 from zkdash.store.errors import is_too_large
 from zkdash.store.events import take_event_lock
-from zkdash.store.keys import fit_key, is_long_key
 from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, znode_changes

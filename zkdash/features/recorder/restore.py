@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.storable import is_shortened
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.store.keys import is_shortened
 from zkdash.znodes.commands import ShellCommand, build_kazoo_command, build_zkcli_command, keep_if_safe_to_paste
 from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.masking.fields import MARK

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from zkdash.common.storable import to_storable_text
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, compute_counter_increase
 from zkdash.features.sessions.queries import NEW_LOSS_ID, NOT_ANNOUNCED
 from zkdash.features.sessions.tracker import SESSION_RETENTION_MS
 from zkdash.features.sessions.verdict import Finding, LossKind
-from zkdash.store.rows import to_storable_text
 from zkdash.zookeeper.admin.sessions import EXPIRED
 
 EPHEMERALS_METRIC = "ephemerals_count"

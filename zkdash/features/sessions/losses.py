@@ -9,13 +9,14 @@ import orjson
 
 from zkdash.common import released_texts
 from zkdash.common.sentences import Phrase
+from zkdash.common.storable import to_storable_text
 from zkdash.common.words import count
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.facts import LossFacts
 from zkdash.features.sessions.session import Session
 from zkdash.features.sessions.verdict import Finding, LossKind, LossVerdict, explain_losses
 from zkdash.store import Store
-from zkdash.store.rows import Row, from_row, to_storable_text
+from zkdash.store.rows import Row, from_row
 
 MAX_STORED_SESSIONS = 1000
 """For each loss."""

@@ -1,17 +1,20 @@
-"""Texts that are too long for an index, such as the paths of some znodes. Pure functions."""
+"""Make texts fit for the database, also those too long for an index, such as the paths of some znodes. Pure."""
 
 from __future__ import annotations
 
 import hashlib
 import re
 
-from zkdash.store.rows import to_storable_text
-
 SAFE_KEY_BYTES = 2_000
 """PostgreSQL refuses an index entry that has more than about 2,700 bytes after compression."""
 _HASH_CHARS = 16
 _KEPT_BYTES = SAFE_KEY_BYTES - len("…".encode()) - _HASH_CHARS
 _ENDS_WITH_HASH = re.compile(rf"…[0-9a-f]{{{_HASH_CHARS}}}\Z")
+
+
+def to_storable_text(text: str) -> str:
+    """Replace characters that PostgreSQL or UTF-8 can't store: NUL and lone surrogates."""
+    return text.encode("utf-8", "replace").decode().replace("\0", "\ufffd")
 
 
 def is_long_key(text: str) -> bool:

@@ -82,6 +82,7 @@ class Platform:
         self.needs_restart = False
         self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CONFIG_NOTICES_CHANGED))
         self.reload: Callable[[], Awaitable[bool]] | None = None
+        self.change_config: Callable[[Callable[[Config], Awaitable[Config]]], Awaitable[None]] | None = None
         self._replicas_changed_at = 0.0
         self._has_started_watching = False
         self._running_services = RunningServices()

@@ -267,7 +267,8 @@ class Permissions:
 
     If several grants cover a znode, the highest role applies, unless one of them denies access. `ceiling` is the
     maximum role, for example of a token or share link. `masking` identifies the masking rules of a level.
-    A level has no roles, so `may_configure` says whether its people may add clusters and reload the configuration.
+    A level has no roles, so `may_configure` says whether its people may test clusters and reload the configuration,
+    and `may_save` whether they may save clusters and receivers.
     """
 
     grants: frozenset[Grant] = frozenset()
@@ -276,6 +277,7 @@ class Permissions:
     team_view: TeamViewAccess | None = None
     policy: ReaderPolicy = MEMBER
     may_configure: bool = False
+    may_save: bool = False
 
     def role(self, cluster: str, path: str = "/") -> Role | None:
         """Return the person's role on this znode, or None if they have no access.

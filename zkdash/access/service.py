@@ -16,6 +16,7 @@ from cachetools import LRUCache
 from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
 from zkdash.access.groups import has_any_group, list_group_names, list_possible_names, read_groups_header
+from zkdash.access.local_requests import is_direct_and_local
 from zkdash.access.missing_groups import MissingGroups
 from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, Refresh, SignIn
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
@@ -514,6 +515,17 @@ class AccessService(Service):
             return person.is_admin
         listens_only_locally = all(is_loopback(host) for host, _ in self._config().web.listen)
         return listens_only_locally and person.role >= Role.OPERATOR
+
+    def explain_why_not_save(self, person: Person, request: web.Request) -> str:
+        """Return why somebody may not save clusters and receivers; "" if they may."""
+        if person.via == "none":
+            if not self.may_add_clusters(person) or not is_direct_and_local(request):
+                return "Without sign-in, saving only works if zkdash listens on localhost, and without a proxy."
+        elif person.via == "token":
+            return "Tokens can't save clusters or receivers. Sign in, or use the configuration file."
+        elif not person.is_admin or not person.permissions.sees_everything:  # a second name would escape a denial
+            return "Only admins of all clusters, without any denial, can save clusters and receivers."
+        return self._config().saved.off_reason
 
     def is_still_valid(self, person: Person) -> bool:
         """Return whether a person is still signed in and has the same permissions as when they were identified."""

@@ -25,6 +25,7 @@ from zkdash.config.asab import read_asab_options
 from zkdash.config.certificates import warn_of_unusable_ca_variables
 from zkdash.config.clusters import (
     KUBERNETES,
+    SAVED,
     ClusterConfig,
     add_command_line_clusters,
     read_clusters,
@@ -34,14 +35,17 @@ from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_record
 from zkdash.config.effects import warn_of_lost_protection, warn_of_unwatched_environment
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
-from zkdash.config.ini import ConfigError, ConfigProblem, Document, read
+from zkdash.config.ini import ConfigError, ConfigProblem, Document
 from zkdash.config.kubernetes import KUBERNETES_POLL_INTERVAL_S, Kubernetes, add_listed_clusters, read_kubernetes
 from zkdash.config.masking import MaskingConfig, read_masking
 from zkdash.config.named_files import FileContents, LastValid, NamedFiles, read_content
 from zkdash.config.options import read_section
 from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_rules, read_znode_rules
-from zkdash.config.sections import SECTIONS, check_names, check_references, find_forms, is_valid_section
+from zkdash.config.saved import Saved, Sections
+from zkdash.config.saved_sections import add_saved_sections, build_with_saved, find_invalid_edit, find_saved
+from zkdash.config.sections import SECTIONS, check_names, check_references, is_valid_section
 from zkdash.config.selections import warn_of_surprising_selections
+from zkdash.config.sign_in_file import read_with_sign_in
 from zkdash.config.store import ReplicasConfig, StoreConfig, find_state_folder, read_store
 from zkdash.config.tag_trust import check_included_views, check_overridden_access, mark_untrusted_clusters
 from zkdash.config.web import SharingConfig, WebConfig, read_sharing, read_web
@@ -53,13 +57,17 @@ DNS_POLL_INTERVAL_S = 30.0
 """How often to query DNS."""
 _INCLUDED_TEXTS = "included texts"
 """The key in LastValid of what the included files had in the last valid configuration."""
+SAVED_SECTIONS = "saved sections"
+"""The same for what was saved in the browser."""
 
 
 class Origin:
     """What a configuration was made from, so that it can be made again without reading the INI files."""
 
     def __init__(self, inputs: _Inputs, document: Document) -> None:
-        self.build = partial(_build_config, inputs)
+        self.build_with = partial(_build_with_saved, inputs)
+        self.places = {section: document.location(section) for section in document.values}
+        self.warnings = tuple(document.warnings)
         self.load_again = inputs.load_again
         self.main_texts = document.main_texts
         self.named_files = document.named_files
@@ -99,6 +107,7 @@ class Config:
     defaults_for_trials: ClusterConfig = field(default=ClusterConfig(""), compare=False, repr=False)
     origin: Origin | None = field(default=None, compare=False, repr=False)
     kubernetes_names: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    saved: Saved = field(default_factory=Saved, compare=False, repr=False)
 
 
 def load(
@@ -119,8 +128,8 @@ def load(
     the values of the files that options name.
     """
     files = tuple(files)
-    named_files = NamedFiles(last_valid)
-    document = read(files, environ, find_forms, named_files.last_valid.get(_INCLUDED_TEXTS))
+    last_valid = {} if last_valid is None else last_valid
+    document = read_with_sign_in(files, environ, store_url, last_valid.get(_INCLUDED_TEXTS))
     check_names(document)
 
     cluster_arguments = tuple(clusters_from_command_line)
@@ -138,9 +147,15 @@ def load(
         kubernetes=kubernetes or Kubernetes(),
         load_again=partial(load, files, environ, cluster_arguments, listen=listen, store_url=store_url),
     )
-    config = _build_config(inputs, named_files)
-    named_files.forget_unused()
-    named_files.last_valid[_INCLUDED_TEXTS] = document.included_texts
+    previous = last_valid.get(SAVED_SECTIONS)
+    config = _build_with_saved(inputs, find_saved(document, environ, previous), NamedFiles(last_valid))
+    if previous and (damage := find_invalid_edit(config.saved, previous)):
+        config = _build_with_saved(inputs, Saved(config.saved.path, previous, damage), NamedFiles(last_valid))
+
+    if config.origin:
+        config.origin.named_files.forget_unused()
+    last_valid[_INCLUDED_TEXTS] = document.included_texts
+    last_valid[SAVED_SECTIONS] = config.saved.sections
     return config
 
 
@@ -151,7 +166,9 @@ def reload_named_files(running: Config, contents: FileContents) -> Config:
     """
     if running.origin is None:
         return running
-    return running.origin.build(NamedFiles(running.origin.named_files.last_valid, contents), running)
+    return running.origin.build_with(
+        running.saved, NamedFiles(running.origin.named_files.last_valid, contents), running
+    )
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -164,13 +181,21 @@ class _Inputs:
     load_again: Callable[..., Config]
 
 
-def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | None = None) -> Config:
+def _build_with_saved(inputs: _Inputs, saved: Saved, named_files: NamedFiles, running: Config | None = None) -> Config:
+    def build(sections: Sections) -> Config:
+        return _build_config(inputs, sections, NamedFiles(named_files.last_valid, named_files.contents), running)
+
+    return build_with_saved(saved, build, inputs.environ)
+
+
+def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, running: Config | None) -> Config:
     """Read all sections. `running` is what the same inputs gave before.
 
     Its users, store and logging are kept, so that a problem with their files can't hold up a new secret.
     """
     document = copy.deepcopy(inputs.document)  # reading the sections changes it
     document.named_files = named_files
+    add_saved_sections(document, saved)
     environ = inputs.environ
     kubernetes = inputs.kubernetes
 
@@ -230,21 +255,23 @@ def _read_routes_again(document: Document, running: Iterable[AlertConfig]) -> tu
     """Keep each route that has become invalid as it is. A notifier may refuse a value that its option accepts."""
     valid_by_name = {route.name: route for route in read_routes(document)}
     for error in list(document.errors):
-        if error.section.startswith(ALERT_PREFIX):
+        if error.section.startswith(ALERT_PREFIX) and document.location(error.section) != SAVED:
             document.errors.remove(error)
             document.note_ignored_change(error.section, error.key, error.allowed)
-    return tuple(valid_by_name.get(route.name, route) for route in running)
+    route_by_name = {route.name: route for route in running} | valid_by_name
+    names = [section.removeprefix(ALERT_PREFIX) for section in document.list_sections(ALERT_PREFIX)]
+    return tuple(route_by_name[name] for name in names if name in route_by_name)
 
 
 def users_file(files: Iterable[Path], environ: Mapping[str, str]) -> Path | None:
     """Return the path of the users file, for the command that creates it; None if it isn't configured."""
-    return read_users_path(read(files, environ, find_forms))
+    return read_users_path(read_with_sign_in(tuple(files), environ))
 
 
 def needs_restart(old: Config, new: Config) -> list[str]:
     """Return the changed sections that require a restart, because SIGHUP can't apply them."""
     # A reload applies these options. If public_url gets another path, base_path differs too.
-    reloaded_options = ("components", "editor", "embed_in", "hosts", "public_url", "releases")
+    reloaded_options = ("components", "editor", "embed_in", "hosts", "public_url", "releases", "save_in_browser")
     new = replace(new, web=replace(new.web, **{name: getattr(old.web, name) for name in reloaded_options}))
     changed_asab_options = set(old.asab) ^ set(new.asab)
     changed = {section for section, _key, _value in changed_asab_options}

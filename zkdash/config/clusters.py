@@ -35,6 +35,7 @@ CLUSTER_PREFIX = "zookeeper:"
 SERVERS_VARIABLE = "ASAB_ZOOKEEPER_SERVERS"
 COMMAND_LINE = SourceLocation("the command line")
 KUBERNETES = SourceLocation("Kubernetes")
+SAVED = SourceLocation("saved in the browser")
 MIN_PROBE_S = 0.5
 HOUR_S = 3600.0
 PORTS_FROM_ENSEMBLE_CONFIG: tuple[tuple[str, int], ...] = ()
@@ -386,7 +387,7 @@ def add_command_line_clusters(document: Document, arguments: Iterable[str]) -> N
 
 
 def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[ClusterConfig, ...]:
-    """Read all clusters: those from files in file order, then those from the command line and from Kubernetes.
+    """Read all clusters: those from files in file order, then from the command line, the browser and Kubernetes.
 
     [zookeeper] has the defaults of all clusters. As in asab, it's also a cluster itself if the files name no others.
     """
@@ -394,7 +395,7 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
     for section in (DEFAULTS, *sections):
         _normalize_servers(document, section)
 
-    configured_sections = [section for section in sections if document.location(section) != KUBERNETES]
+    configured_sections = [section for section in sections if document.location(section) not in (KUBERNETES, SAVED)]
     defaults = SectionReader(document, DEFAULTS, OPTIONS)
     has_written_servers = defaults.has("servers") or defaults.has("z_path")
     if _needs_servers_from_environment(document, configured_sections):

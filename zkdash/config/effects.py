@@ -18,7 +18,15 @@ from zkdash.common.words import listed
 from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, GrantConfig
 from zkdash.config.alerts import ALERT_PREFIX, SESSION_LOSS_RULES, SILENCE_PREFIX, TRIGGERS, AlertConfig
-from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, DEFAULTS, KUBERNETES, SERVERS_VARIABLE, ClusterConfig
+from zkdash.config.clusters import (
+    CLUSTER_PREFIX,
+    COMMAND_LINE,
+    DEFAULTS,
+    KUBERNETES,
+    SAVED,
+    SERVERS_VARIABLE,
+    ClusterConfig,
+)
 from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.grammar import always_begins_item, split_items, write_item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
@@ -125,7 +133,8 @@ def warn_of_unwatched_environment(document: Document, config: Config, environ: M
     """Warn if a file's named clusters have displaced the one in $ASAB_ZOOKEEPER_SERVERS."""
     text = environ.get(SERVERS_VARIABLE, "").strip()
     places = [document.location(section) for section in document.list_sections(CLUSTER_PREFIX)]
-    if not text or document.has(DEFAULTS, "servers") or all(place in (COMMAND_LINE, KUBERNETES) for place in places):
+    is_none_in_files = all(place in (COMMAND_LINE, KUBERNETES, SAVED) for place in places)
+    if not text or document.has(DEFAULTS, "servers") or is_none_in_files:
         return
     try:
         servers = set(values.servers(parse_connection_string(text).servers))

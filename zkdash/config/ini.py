@@ -34,6 +34,7 @@ _SECTION = re.compile(r"\[\s*(?P<name>[^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
 _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)
 _WORD = re.compile(r"[^\s,;]+")
+_FORMS_OF_RAW_LISTS = (Form.LIST, Form.PATH, Form.NAMES, Form.PAIRS)
 _MAX_NESTING = 10
 """How deeply references to other values may be nested."""
 MAX_SHOWN_CHARS = 80
@@ -186,7 +187,7 @@ def read(
     # A value may refer to any other, so each step is finished for all values before the next one begins.
     forms_by_section = {section: find_forms(section, settings) for section, settings in document.values.items()}
     for section, key in _list_options(document):
-        if forms_by_section[section].get(key) in (Form.LIST, Form.PATH, Form.NAMES, Form.PAIRS):
+        if forms_by_section[section].get(key) in _FORMS_OF_RAW_LISTS:
             _save_raw_list(document, variables, section, key)
 
     for section, key in _list_options(document):
@@ -202,6 +203,36 @@ def read(
     passwords = document.section("passwords").values()
     document.secrets = {secret for secret in (*variables.used_values, *passwords) if secret}
     return document
+
+
+def parse_sections(text: str) -> tuple[dict[str, dict[str, str]], list[ConfigProblem]]:
+    """Return the sections of a text that have no syntax error, and the errors. Only $$ is expanded."""
+    document = Document()
+    _FileParser(document, "").parse(text)
+
+    for error in document.errors:  # the lines after it may belong to another section
+        earlier = [section for section in document.values if document.location(section).line <= error.place.line]
+        if earlier:
+            document.values[earlier[-1]].clear()
+
+    sections = {}
+    for section, settings in document.values.items():
+        if settings:
+            sections[section] = {key: (value or "").replace("$$", "$") for key, value in settings.items()}
+    return sections, document.errors
+
+
+def add_section(
+    document: Document, section: str, settings: Mapping[str, str], source: SourceLocation, find_forms: Forms
+) -> None:
+    """Add a section from outside the files, whose values are written as in a file, but have no variables."""
+    document.values[section] = dict(settings)
+    document.locations[section, ""] = source
+    forms = find_forms(section, settings)
+    for key, text in settings.items():
+        if forms.get(key) in _FORMS_OF_RAW_LISTS:
+            document.raw_lists[section, key] = text
+        _clean_option(document, section, key, forms)
 
 
 def _list_options(document: Document) -> Iterator[tuple[str, str]]:

@@ -21,7 +21,7 @@ from zkdash.config.alerts import (
 )
 from zkdash.config.asab import ALERT_PROVIDERS, ASAB_OPTIONS, list_asab_keys
 from zkdash.config.cleaning import Form
-from zkdash.config.clusters import ClusterConfig
+from zkdash.config.clusters import SAVED, ClusterConfig
 from zkdash.config.folders import FolderConfig
 from zkdash.config.ini import Document
 from zkdash.config.kubernetes import KubernetesConfig
@@ -223,7 +223,8 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
         if not document.has("kubernetes", "labels"):
             _split_and_check_labels(document, section, labels)
         for key, message in _find_unmatched_names(document, settings, cluster_names):
-            if kind == "alert:NAME":
+            outlives_its_cluster = key == "clusters" and document.location(section) == SAVED
+            if kind == "alert:NAME" and not outlives_its_cluster:
                 document.error(section, key, message)
             else:
                 document.warning(section, key, message)

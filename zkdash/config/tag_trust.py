@@ -12,7 +12,7 @@ from dataclasses import replace
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.config.access import GRANT_PREFIX, AccessConfig
 from zkdash.config.cleaning import Form, clean_value
-from zkdash.config.clusters import DEFAULTS, KUBERNETES, ClusterConfig
+from zkdash.config.clusters import DEFAULTS, KUBERNETES, SAVED, ClusterConfig
 from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, options_of
@@ -75,7 +75,7 @@ def _read_word(text: str) -> str:
 
 
 def _list_untrusted_files(document: Document) -> set[str]:
-    included_files = {str(file) for file in document.included_texts}
+    included_files = {SAVED.file, *map(str, document.included_texts)}
     return set() if _is_allowed(document, "trust_included_tags", included_files) else included_files
 
 
@@ -105,4 +105,8 @@ def advise_on_trust(document: Document, cluster: ClusterConfig) -> str:
     is_included = document.location("access", "trust_kubernetes_tags").file in map(str, document.included_texts)
     if document.location(cluster.section) == KUBERNETES and (is_included or not trusts_kubernetes):
         return "To trust the labels in Kubernetes, write [access] trust_kubernetes_tags = yes in the main configuration"
+    if document.location(cluster.section) == SAVED:
+        return (
+            "To trust what is saved in the browser, write [access] trust_included_tags = yes in the main configuration"
+        )
     return _HOW_TO_TRUST_INCLUDES

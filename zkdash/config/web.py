@@ -118,6 +118,9 @@ class WebConfig:
     znode links to it. {cluster} stands for the cluster's name, {path} for the whole path of the znode."""
     components: bool = option("components", "no", yes_no)
     """Show /components, which lists all components of the pages in all states: yes or no."""
+    save_in_browser: str = option("save_in_browser", "auto", values.one_of("auto", "yes", "no"))
+    """Whether admins can save clusters and receivers in the browser. auto: if zkdash has neither a file nor clusters,
+    or if zkdash.saved.ini exists beside the database. no: that file isn't even read."""
     cert: Path | None = option("cert", "", readable_file)
     """For ssl: a PEM file with the certificate and its chain, relative to this file. It's reloaded when it changes."""
     key: Path | None = option("key", "", readable_file)

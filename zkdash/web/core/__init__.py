@@ -73,6 +73,8 @@ class Dashboard(Protocol):
     config_edits: ConfigEdits
     reload: Callable[[], Awaitable[bool]] | None
     """Reloads the configuration, and returns whether that worked. None until zkdash has started."""
+    change_config: Callable[[Callable[[Config], Awaitable[Config]]], Awaitable[None]] | None
+    """Applies what a function makes of the running configuration. None until zkdash has started."""
 
     @property
     def clusters(self) -> Clusters: ...

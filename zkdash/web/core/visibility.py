@@ -308,8 +308,9 @@ def get_permissions_key(request: web.Request) -> Permissions:
     person = current_person(request)
     if person is not None and person.via == "none" and config.masking.unmask_without_sign_in:
         key = replace(key, grants=key.grants | {UNMASK_GRANT})
-    if person is not None and request.app[ZKDASH].access.may_add_clusters(person):
-        key = replace(key, may_configure=True)
+    access = request.app[ZKDASH].access
+    if person is not None and access.may_add_clusters(person):
+        key = replace(key, may_configure=True, may_save=not access.explain_why_not_save(person, request))
     return key
 
 

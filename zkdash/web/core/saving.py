@@ -1,0 +1,60 @@
+"""Check, save and audit what the forms for clusters and receivers send."""
+
+from __future__ import annotations
+
+import asyncio
+
+from aiohttp import web
+
+from zkdash.config import Config
+from zkdash.config.saving import Edit, Trial, save_edit, try_edit
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.permissions import require_person
+
+
+def require_may_save(request: web.Request) -> None:
+    """Raise 403, with the reason, unless the sender may save clusters and receivers."""
+    if refusal := request.app[ZKDASH].access.explain_why_not_save(require_person(request), request):
+        raise web.HTTPForbidden(text=refusal)
+
+
+async def try_out(request: web.Request, edit: Edit) -> Trial:
+    """Return what an edit would result in. Raises Refused.
+
+    Whoever may test a connection may try a new section. Only those who may save get one with its stored secrets.
+    """
+    dashboard = request.app[ZKDASH]
+    if edit.old_section or not dashboard.access.may_add_clusters(require_person(request)):
+        require_may_save(request)
+    return await asyncio.to_thread(try_edit, dashboard.config, edit)
+
+
+async def save(request: web.Request, edit: Edit) -> None:
+    """Save, apply and audit an edit. Raises Refused."""
+    require_may_save(request)
+    change_config = request.app[ZKDASH].change_config
+    if change_config is None:
+        raise web.HTTPServiceUnavailable(text="zkdash is still starting. Try again in a moment.")
+
+    async def write_and_audit(running: Config) -> Config:
+        config = await asyncio.to_thread(save_edit, running, edit)
+        await _audit(request, edit, running, config)
+        return config
+
+    await asyncio.shield(change_config(write_and_audit))  # a browser that goes away must not leave it half done
+
+
+async def _audit(request: web.Request, edit: Edit, before: Config, after: Config) -> None:
+    """Record the names of the changed options, but no value."""
+    if edit.settings is None:
+        await write_audit_entry(request, "config-remove", edit.section)
+        return
+
+    old = before.saved.sections.get(edit.old_section, {})
+    new = after.saved.sections[edit.section]
+    options = [key for key in {**new, **old} if new.get(key) != old.get(key)]
+    details = {"options": ", ".join(options)}
+    if edit.old_section not in ("", edit.section):
+        details["formerly"] = edit.old_section
+    await write_audit_entry(request, "config-change" if edit.old_section else "config-add", edit.section, **details)

@@ -176,7 +176,7 @@ class Platform:
             self.bus,
             self,
             is_active=lambda: self.replicas.is_active,
-            is_watched=lambda name: self._is_watched(name) or self.config.kubernetes.may_have(name),
+            is_watched=lambda name: self._is_watched(name) or self.config.may_have_cluster(name),
             now=now,
         )
         self.outages = OutageLog(self, self.outage_recorder, now)

@@ -11,7 +11,12 @@ from typing import Any
 
 from zkdash.alerts.incidents import list_equivalent_rules
 from zkdash.common import released_texts
-from zkdash.store.deliveries import DISCOVERY_NOTICE_ID_PREFIX, OUTAGE_NOTICE_ID_PREFIX
+from zkdash.store.deliveries import (
+    DISCOVERY_NOTICE_ID_PREFIX,
+    NOTICE_ID_PREFIXES,
+    OUTAGE_NOTICE_ID_PREFIX,
+    SAVED_NOTICE_ID_PREFIX,
+)
 from zkdash.store.rows import Row, from_row, to_row
 
 
@@ -135,6 +140,14 @@ class Delivery:
     @property
     def is_about_discovery(self) -> bool:
         return self.id.startswith(DISCOVERY_NOTICE_ID_PREFIX)
+
+    @property
+    def is_about_saved_file(self) -> bool:
+        return self.id.startswith(SAVED_NOTICE_ID_PREFIX)
+
+    @property
+    def is_own_notice(self) -> bool:
+        return self.id.startswith(NOTICE_ID_PREFIXES)
 
     @property
     def is_unwatched(self) -> bool:

@@ -58,6 +58,8 @@ class AlertSettings:
     replicas_differ: Callable[[], bool] = lambda: False
     """Whether other replicas run with another configuration, so that they may have routes that are unknown here."""
     may_be_discovered: Callable[[str], bool] = lambda _cluster: False
+    may_lack_routes: bool = False
+    """Whether a saved receiver may only be missing until its file is repaired."""
     is_watched: Callable[[str], bool] = lambda _cluster: True
     """Whether this process watches a cluster. With several replicas, incidents of others stay open for a while."""
     is_in_maintenance: Callable[[str], bool] = lambda _cluster: False

@@ -17,7 +17,6 @@ from zkdash.alerts.database_outage import DatabaseOutageReporter
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
 from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.directory import ClusterDirectory, Zones
-from zkdash.alerts.discovery_outage import DiscoveryOutageReporter
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import ClusterLookup, Incident, Recovery
 from zkdash.alerts.muting import AlertHold
@@ -27,6 +26,7 @@ from zkdash.alerts.queries import AlertQueries
 from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.refresher import Refresher
 from zkdash.alerts.sender import Sender
+from zkdash.alerts.source_outage import DISCOVERY_NOTICE, SAVED_NOTICE, SourceOutageReporter
 from zkdash.alerts.topics import DELIVERY_CHANGED, HOLD_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.alerts.user_actions import AlertActions
 from zkdash.common import StartError
@@ -142,12 +142,10 @@ class AlertService(AlertQueries, Service):
         self._outage_reporter = DatabaseOutageReporter(
             self._live_store, notices, settings=lambda: self.settings, now=now, later=later
         )
-        self._discovery_reporter = DiscoveryOutageReporter(
-            self._live_store,
-            notices,
-            failing_namespaces=lambda: config().kubernetes.failing_namespaces,
-            now=now,
-            later=later,
+        report = partial(SourceOutageReporter, self._live_store, notices, now=now, later=later)
+        self._source_reporters = (
+            report(DISCOVERY_NOTICE, failing_parts=lambda: config().kubernetes.failing_namespaces),
+            report(SAVED_NOTICE, failing_parts=lambda: config().saved.faults),
         )
         self.delivery_stats = DeliveryStats(store, self._live_store, now)
         self.current = CurrentAlerts(
@@ -191,7 +189,8 @@ class AlertService(AlertQueries, Service):
             raise StartError(f"can't read the pending deliveries: {error}") from error
         self._sender.start()
         self._refresher.worker.start()
-        self._discovery_reporter.start()
+        for reporter in self._source_reporters:
+            reporter.start()
 
     async def reload_and_find_incidents(self, incident_ids: Collection[int]) -> list[Incident]:
         """Reload what another replica may have changed, and return the incidents with these ids."""
@@ -210,7 +209,8 @@ class AlertService(AlertQueries, Service):
 
     async def stop_sending(self) -> None:
         """Stop within a second. Deliveries that weren't accepted stay pending."""
-        await self._discovery_reporter.worker.cancel()
+        for reporter in self._source_reporters:
+            await reporter.worker.cancel()
         await self._refresher.worker.stop()
         await self._dispatcher.worker.stop()
         await self._sender.stop()
@@ -236,7 +236,8 @@ class AlertService(AlertQueries, Service):
             redactor=Redactor(partial(may_send_names, config.access), cluster_lookup.clusters_on_same_ensemble),
             replicas_differ=self._replicas_differ,
             describe_status=self._describe_status,
-            may_be_discovered=config.kubernetes.may_have,
+            may_be_discovered=config.may_have_cluster,
+            may_lack_routes=config.saved.may_lack_routes,
             is_watched=self._is_watched,
             is_in_maintenance=self._is_in_maintenance,
             is_confirmed_loss=self._confirmed_losses.includes,
@@ -254,7 +255,8 @@ class AlertService(AlertQueries, Service):
         other replicas have the same routes.
         """
         self._dispatcher.request_full_check()
-        self._discovery_reporter.worker.wake()
+        for reporter in self._source_reporters:
+            reporter.worker.wake()
         self.current.worker.wake()
 
     def clock_was_set(self) -> None:

@@ -109,6 +109,10 @@ class Config:
     kubernetes_names: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     saved: Saved = field(default_factory=Saved, compare=False, repr=False)
 
+    def may_have_cluster(self, name: str) -> bool:
+        """Return whether a missing cluster may be back once its source works again. Then it wasn't removed."""
+        return self.kubernetes.may_have(name) or self.saved.may_lack_cluster(name)
+
 
 def load(
     files: Iterable[Path],

@@ -15,7 +15,9 @@ from pathlib import Path
 
 from zkdash.common.files import write_file
 from zkdash.config import values
+from zkdash.config.alerts import ALERT_PREFIX
 from zkdash.config.cleaning import Form, clean_value
+from zkdash.config.clusters import CLUSTER_PREFIX
 from zkdash.config.ini import parse_sections, redact
 from zkdash.config.saved_urls import find_url_problem
 from zkdash.config.store import FILE_NAME, find_state_folder
@@ -69,9 +71,17 @@ class Saved:
         return {section: next(iter(problems.values())) for section, problems in self.problems.items()}
 
     @property
-    def is_faulty(self) -> bool:
-        """Whether something may be missing that nobody has taken over."""
-        return bool(self.damage or self.problems.keys() - self.taken)
+    def faults(self) -> list[str]:
+        """The unused sections that nobody has taken over, and the file itself if it's damaged."""
+        sections = [section for section in self.problems if section not in self.taken]
+        return [*sections, str(self.path)] if self.damage else sections
+
+    @property
+    def may_lack_routes(self) -> bool:
+        return bool(self.damage) or any(section.startswith(ALERT_PREFIX) for section in self.faults)
+
+    def may_lack_cluster(self, name: str) -> bool:
+        return bool(self.damage) or CLUSTER_PREFIX + name in self.faults
 
     def describe_trouble(self) -> list[str]:
         lines = [f"{self.path}: {self.damage}"] if self.damage else []

@@ -80,7 +80,7 @@ class NameRegistry:
         present = {cluster.name: format_address(cluster) for cluster in config.clusters}
         present |= {former_name: present[name] for former_name, name in self.new_names.items() if name in present}
         for name, entry in self.last_known.items():
-            if entry.removed_at is None and config.kubernetes.may_have(name):
+            if entry.removed_at is None and config.may_have_cluster(name):
                 present.setdefault(name, entry.address)
         return Addresses({name: address for name, address in present.items() if name not in reused_names}, last)
 
@@ -89,14 +89,14 @@ class NameRegistry:
             return
         known = update_known_names(self.known, config.clusters, now_ms())
         missing_names = self.known.keys() - {cluster.name for cluster in config.clusters}
-        known |= {name: self.known[name] for name in missing_names if config.kubernetes.may_have(name)}
+        known |= {name: self.known[name] for name in missing_names if config.may_have_cluster(name)}
         await self.save(known.values())
 
     async def save_removals(self, config: Config) -> None:
         """Unlike `save_configured`, this needn't wait. After a restart, a reuse would otherwise pass for a move."""
         saved_names = {name for name, entry in self.known.items() if entry.removed_at is not None}
         names = self._departed.keys() - saved_names - self._vacated - self._log.moving_names
-        await self.save(self._departed[name] for name in names if not config.kubernetes.may_have(name))
+        await self.save(self._departed[name] for name in names if not config.may_have_cluster(name))
 
     async def save(self, entries: Iterable[KnownName]) -> None:
         if changed := {entry.name: entry for entry in entries if entry != self.known.get(entry.name)}:

@@ -41,7 +41,7 @@ class VersionKeeper:
             earlier = [[_undo_rename(path, former_names) for path in paths] for paths in ensembles]
             versions = advance_versions((), earlier, now, new_names={})
 
-        may_have = config.kubernetes.may_have
+        may_have = config.may_have_cluster
         self._use(advance_versions(versions, ensembles, now, new_names=new_names, may_be_discovered=may_have))
 
     def rename(self, former_name: str, name: str) -> None:

@@ -163,7 +163,7 @@ class RuleEngine(Service):
         """Return the watched clusters, and those of a tracker's others that Kubernetes may still have."""
         watched = set(self._clusters.names())
         missing = tracker.states_by_cluster.keys() - watched
-        return watched | {cluster for cluster in missing if self.config().kubernetes.may_have(cluster)}
+        return watched | {cluster for cluster in missing if self.config().may_have_cluster(cluster)}
 
 
 class RuleTracker(Generic[E]):

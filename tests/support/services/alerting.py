@@ -66,7 +66,7 @@ class AlertingServices:
             alerts._dispatcher.worker,
             alerts._refresher.worker,
             alerts._outage_reporter.worker,
-            alerts._discovery_reporter.worker,
+            *(reporter.worker for reporter in alerts._source_reporters),
             self.events.live_store.worker,
             self.events._writer._items_added,
         ]

@@ -121,6 +121,8 @@ class AlertmanagerSettings:
             return await self._post_to_all([_build_own_alert("ZkdashCannotRecord", message, now, self)], now)
         if delivery.is_about_discovery:
             return await self._post_to_all([_build_own_alert("ZkdashCannotDiscover", message, now, self)], now)
+        if delivery.is_about_saved_file:
+            return await self._post_to_all([_build_own_alert("ZkdashCannotUseSavedFile", message, now, self)], now)
         if delivery.kind is DeliveryKind.TEST:
             return await self._post_to_all([_build_test_alert(delivery, message, now, self)], now)
 

@@ -150,6 +150,8 @@ def name_delivery_kind(delivery: Delivery) -> str:
         return "can't record events" if delivery.kind is DeliveryKind.TEST else "recording again"
     if delivery.is_about_discovery:
         return "discovery failing" if delivery.kind is DeliveryKind.TEST else "discovery recovered"
+    if delivery.is_about_saved_file:
+        return "saved file invalid" if delivery.kind is DeliveryKind.TEST else "saved file valid again"
     return "no longer monitored" if delivery.is_unwatched else str(KIND_WORDS[delivery.kind])
 
 

@@ -1,14 +1,17 @@
-"""Routes are notified when discovery in Kubernetes keeps failing."""
+"""Routes are notified when discovery in Kubernetes keeps failing, or the saved file is damaged."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.support.builders.observations import lost
+import pytest
+
+from tests.support.builders.observations import connected, lost
 from tests.support.fakes.broken_store import away
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.inboxes import Inbox, pager
-from tests.support.services.alerting import alerting
+from tests.support.services.alerting import AlertingServices, alerting
+from zkdash.config.saved import Saved
 
 NOTICE = "Warning: zkdash can't discover clusters in Kubernetes"
 
@@ -87,3 +90,52 @@ async def test_chat_gets_the_end_of_a_notice_unless_an_earlier_process_sent_it(s
 
     assert [title.partition(":")[0] for title in chat.titles] == ["Warning", "Resolved", "Warning"]
     assert webhook.titles == [NOTICE, NOTICE]
+
+
+def use_saved(here, saved, *routes):
+    here.bus.config = replace(here.bus.config, saved=saved)
+    here.alerts.reload(routes)
+    here.alerts.recheck()
+
+
+async def test_damaged_saved_file_is_notified_but_a_section_that_was_taken_over_is_not(store):
+    chat, on_call = Inbox(), pager()
+    routes = chat.route("chat"), on_call.route("on-call")
+    async with alerting(store, Clock(), *routes) as here:
+        use_saved(here, Saved(problems={"alert:a": {"name": "taken"}}, taken=frozenset({"alert:a"})), *routes)
+        await here.wait(60)
+        assert chat.titles == []
+
+        use_saved(here, Saved(problems={"zookeeper:secret": {"servers": "invalid"}}), *routes)
+        await here.wait(60)
+        assert (chat.titles, len(on_call.open_alerts)) == (
+            ["Warning: zkdash can't use all saved clusters and receivers"],
+            1,
+        )
+        assert "secret" not in str(chat.messages)
+
+        use_saved(here, Saved(), *routes)
+        await here.wait(60)
+        assert not on_call.open_alerts
+
+
+@pytest.mark.parametrize(("saved", "ends"), [(Saved(damage="unreadable"), 1), (Saved(), 0)], ids=["damaged", "removed"])
+async def test_outage_and_its_receiver_outlast_a_start_with_a_damaged_saved_file(store, saved, ends):
+    clock, inbox = Clock(), Inbox()
+    async with alerting(store, clock, inbox.route()) as here:
+        await here.observe(lost("prod"))
+
+    here = AlertingServices(store, clock)
+    here.bus.config = replace(here.bus.config, saved=saved)
+    await here.start()
+    try:
+        here.alerts.watch_only([])
+        await here.wait(5)
+        use_saved(here, Saved(), inbox.route())
+        here.alerts.watch_only(["prod"])
+        await here.wait(5)
+        await here.observe(connected("prod"))
+        await here.wait(60)
+    finally:
+        await here.stop()
+    assert [message["type"] for message in inbox.messages] == ["cluster.lost"] + ["cluster.recovered"] * ends

@@ -3,8 +3,11 @@
 #   docker build -t zkdash .       (for the Helm chart, see docs/guides/kubernetes.md)
 #   docker run --name zkdash -p 127.0.0.1:2180:2180 -v zkdash:/var/lib/zkdash zkdash prod=zk1:2181,zk2:2181,zk3:2181
 #
-# Then open http://127.0.0.1:2180. For other machines, see [web] in etc/zkdash.docker.conf.
-# The root file system may be read-only: the log of what happened is the only thing written, to /var/lib/zkdash.
+# Then open http://127.0.0.1:2180. For other machines, turn on sign-in and HTTPS, and publish the port:
+#
+#   docker exec -it zkdash zkdash setup ada --url https://zkdash.example.com:2180
+#
+# The root file system may be read-only: zkdash only writes to /var/lib/zkdash.
 
 ARG PYTHON=3.13
 

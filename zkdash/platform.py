@@ -12,6 +12,7 @@ from aiohttp import web
 
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
+from zkdash.access.sign_in_setup import finish_setup
 from zkdash.alerts.heartbeat import Heartbeat
 from zkdash.alerts.service import AlertService
 from zkdash.apps.memory import KEEP_UNSEEN_DAYS, ApplicationMemory
@@ -231,6 +232,7 @@ class Platform:
         running = self._running_services
         await self.store.open()
         running.on_stop(self.store.close)
+        await finish_setup(self.store, self.config)
         if self.config.kubernetes.is_enabled:
             await self._restore_discovered_names()
         await running.start(self.access, self.retention)

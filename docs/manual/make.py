@@ -15,7 +15,7 @@ import shtab
 from argparse_manpage.manpage import Manpage
 
 from zkdash.cli import add as add_command
-from zkdash.cli import alerts, backup, check, demo, export, mcp, restore, run, user
+from zkdash.cli import alerts, backup, check, demo, export, mcp, restore, run, setup, user
 from zkdash.cli import files as files_command
 
 SHARE = Path(__file__).parents[2] / "share"
@@ -33,7 +33,7 @@ def whole() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="zkdash", usage=usage, description=top.description, **options)
     commands = parser.add_subparsers(title="commands", metavar="COMMAND")
     add(commands, "check", check.parser(), "List every error in the configuration, or what would be watched.")
-    for command in (export, files_command, demo, add_command, backup, restore, mcp, alerts, user):
+    for command in (export, files_command, demo, add_command, backup, restore, mcp, alerts, setup, user):
         like = command.parser()
         add(commands, like.prog.removeprefix("zkdash "), like)
     parser._actions.sort(key=lambda action: action is not commands)  # complete commands before clusters

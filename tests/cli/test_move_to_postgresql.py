@@ -135,6 +135,12 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
     make_tables(target.url)
 
 
+def test_store_that_requires_sign_in_stays_closed_to_earlier_versions(target, backup):
+    insert(backup, schema.sign_in_setup, new_link_owner="")
+    assert target.restore(backup) == 0
+    assert target.sql("TABLE compatibility") == schema.OLDEST_WITH_SETUP
+
+
 def test_tables_are_those_of_a_new_database(target, backup, postgresql):
     def dump(url):
         lines = subprocess.check_output([postgresql.bin / "pg_dump", "--schema-only", url], text=True).splitlines()

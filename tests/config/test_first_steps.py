@@ -85,9 +85,9 @@ def test_readme_has_a_hook_on_lost(configured: Configured) -> None:
 
 
 @pytest.mark.parametrize("text", [f"```ini\n{COLLEAGUE}\n```", CERTIFICATE_COMMAND], ids=["lines", "certificate"])
-def test_only_the_guide_has_the_steps_for_sign_in(text: str) -> None:
+def test_only_the_reference_has_the_steps_for_sign_in(text: str) -> None:
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    assert [page for page in pages if text in read_page(page)] == [ROOT / "docs/guides/access.md"]
+    assert [page for page in pages if text in read_page(page)] == [ROOT / "docs/reference/sign-in.md"]
 
 
 @pytest.mark.slow

@@ -183,8 +183,8 @@ def set_up_sign_in(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
     if os.geteuid() == 0:
         os.chown(folder, 0, 65534)  # like /etc/zkdash, it belongs to the service's group
     team.dash.sigterm()
-    team.add(read_block("guides/access.md", "ini", "users_file"))
-    *commands, start = team.adapt(read_block("guides/access.md", "sh", "openssl")).replace("\\\n", "").splitlines()
+    team.add(read_block("reference/sign-in.md", "ini", "users_file"))
+    *commands, start = team.adapt(read_block("reference/sign-in.md", "sh", "openssl")).replace("\\\n", "").splitlines()
     for command in commands:
         program, *arguments = shlex.split(command, comments=True)
         if program == "zkdash":  # a process would take seconds

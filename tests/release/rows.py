@@ -152,6 +152,7 @@ ROWS: dict[str, list[dict[str, object]]] = {
         | {"is_late": False, "is_finished": True}
     ],
     "people": [{"issuer": "https://sso.example/realms/zürich", "subject": "f:1:Ada", "name": "Ada (former 2)"}],
+    "sign_in_setup": [{"new_link_owner": "Zoë"}],
     "blind_periods": [{"started_at": NOW - 700_000, "ended_at": NOW - 686_000}],
     "outage_progress": [{"id": 1, "last_event_id": 0, "revision": 19, "started_at": NOW - 900_000}],
     "leases": [{"name": "recorder", "holder": ACTIVE, "term": 7, "renewed_at": NOW, "until": NOW + 10_000}],

@@ -57,6 +57,15 @@ def _to_storable(text: str) -> str:
     return text.replace("\0", "\\x00").encode(errors="backslashreplace").decode()
 
 
+async def add_entry(connection: schema.Connection, entry: AuditEntry) -> None:
+    """Write an entry in the transaction of the change that it's about."""
+    await insert_one(connection, schema.audit, _to_row(replace(entry, at=now_ms())))
+
+
+def _to_row(entry: AuditEntry) -> Row:
+    return to_row_without_id(entry) | {"details": orjson.dumps(entry.details).decode()}
+
+
 class AuditLog:
     """Writes and reads the audit log. Entries can't be changed; old ones are deleted according to `keep_audit`."""
 
@@ -92,6 +101,7 @@ class AuditLog:
             who=person.name if person else "",
             via=person.via if person else "",
             address=address,
+            details=details,
             at=now_ms(),
         )
         if len(self._unsaved_rows) >= MAX_UNSAVED_ENTRIES:
@@ -101,7 +111,7 @@ class AuditLog:
             )
             return
 
-        self._unsaved_rows.append(to_row_without_id(entry) | {"details": orjson.dumps(details).decode()})
+        self._unsaved_rows.append(_to_row(entry))
         await self._saver.save()
 
     async def _write_unsaved(self) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from zkdash.cli.program import Parser, add_config_option, load_config, say
+from zkdash.config.sign_in_file import find_setup_files
 from zkdash.store.backup import back_up, database_file
 
 NICENESS = 10
@@ -32,18 +33,31 @@ def add_store_options(parser: Parser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    database = database_file(load_config(options).store.url)
+    url = load_config(options).store.url
+    database = database_file(url)
     with suppress(PermissionError):  # a hardened systemd unit forbids it
         os.nice(NICENESS)
-    writes_to_stdout = options.file == "-"
-    if not writes_to_stdout:
+    if options.file != "-":
         back_up(database, Path(options.file))
         say(f"Backed up {database} to {options.file}")
-        return 0
+    else:
+        _back_up_to_stdout(database)
+    _name_other_files(url)
+    return 0
 
+
+def _back_up_to_stdout(database: Path) -> None:
     with tempfile.TemporaryDirectory(dir=database.parent) as folder:
         copy = Path(folder, "copy")
         back_up(database, copy)
         with copy.open("rb") as file:
             shutil.copyfileobj(file, sys.stdout.buffer)
-    return 0
+
+
+def _name_other_files(store_url: str) -> None:
+    """Name what zkdash keeps beside the database. It has secrets, so it's in no backup."""
+    files = find_setup_files(store_url, {})
+    paths = (files.saved, files.sign_in, files.users, files.certificate, files.key) if files else ()
+    if existing := [path for path in paths if path.exists()]:
+        names = ", ".join(path.name for path in existing)
+        sys.stderr.write(f"zkdash: the backup doesn't include these, so copy them from {existing[0].parent}: {names}\n")

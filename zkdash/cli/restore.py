@@ -14,8 +14,10 @@ from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count
-from zkdash.store import Store
+from zkdash.config.sign_in_file import find_used_file
+from zkdash.store import Store, sign_in_setup
 from zkdash.store.backup import database_file, restore
+from zkdash.store.errors import StoreUnavailable
 from zkdash.store.revocations import Credential, RestoredAccess, RestoredSilences, SilenceSummary
 
 
@@ -31,7 +33,8 @@ def parser() -> Parser:
 
 
 def run(options: argparse.Namespace) -> int:
-    url = load_config(options).store.url
+    config = load_config(options)
+    url = config.store.url
     store = Store(url)
     if options.set_aside:
         _set_tables_aside(store)
@@ -41,6 +44,8 @@ def run(options: argparse.Namespace) -> int:
         access = _restore_sqlite(options.file, database_file(url))
     else:
         access = _fill_postgresql(options.file, store)
+    if find_used_file(config.files):
+        asyncio.run(_require_sign_in(store))
     _report_access(access)
     _report_silences(access.silences)
     say("Start zkdash now.")
@@ -68,6 +73,18 @@ def _fill_postgresql(backup: Path, store: Store) -> RestoredAccess:
     for column, value_count in sorted(report.adjusted.items()):
         say(f"  {count(value_count, 'value')} of {column}")
     return report.access
+
+
+async def _require_sign_in(store: Store) -> None:
+    """The backup may be from before `zkdash setup`. An earlier version would then serve it without sign-in."""
+    await store.open()
+    try:
+        if await store.read(sign_in_setup.find_new_link_owner) is None:
+            await store.write(sign_in_setup.require_sign_in, new_link_owner="")
+    except StoreUnavailable as error:
+        raise StartError(f"the backup is restored, but zkdash can't write to {error}") from error
+    finally:
+        await store.close()
 
 
 def _set_tables_aside(store: Store) -> None:

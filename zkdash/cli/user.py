@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import argparse
 import getpass
-import os
 import sys
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from zkdash.cli.program import Parser, add_config_option, get_config_files, say
+from zkdash.cli.program import Parser, add_config_option, build_command_environment, get_config_files, say
 from zkdash.common import StartError
-from zkdash.config import users_file
-from zkdash.config.access import User, is_valid_name, read_users, write_users
+from zkdash.common.files import acting_as_owner_of
+from zkdash.config.access import User, is_valid_name, read_users, read_users_path, write_users
+from zkdash.config.sign_in_file import find_used_file, read_with_sign_in
 
 HELP_BY_ACTION = {
     "add": "add a user; asks for the password, or reads it from standard input",
@@ -34,6 +35,7 @@ def parser() -> Parser:
             command.add_argument("--groups", default="", help="such as ops,devs, or '' for none")
         add_config_option(command, "the configuration whose [access] users_file is changed")
         command.add_argument("--file", type=Path, metavar="FILE", help="the users file to change")
+        command.add_argument("--store", metavar="URL", help="after zkdash setup: the database, if zkdash has --store")
     return parser
 
 
@@ -42,22 +44,27 @@ def run(options: argparse.Namespace) -> int:
         parser().print_help()
         return 0
 
-    path = _find_users_file(options)
-    users = _load_users(path)
-    if options.action == "list":
-        _print_users(users)
-        return 0
-
-    confirmation = _change_users(users, options)
+    path, sign_in_file = _find_users_file(options)
     try:
-        write_users(path, users.values())
+        with acting_as_owner_of(sign_in_file.parent) if sign_in_file else nullcontext():
+            _run_action(path, options)
     except OSError as error:
         raise StartError(f"{path}: {error.strerror or error}") from None
-    say(f"{confirmation} in {path}.")
     return 0
 
 
-def _load_users(path: Path) -> dict[str, User]:
+def _run_action(path: Path, options: argparse.Namespace) -> None:
+    users = load_users(path)
+    if options.action == "list":
+        _print_users(users)
+        return
+
+    confirmation = _change_users(users, options)
+    write_users(path, users.values())
+    say(f"{confirmation} in {path}.")
+
+
+def load_users(path: Path) -> dict[str, User]:
     if not path.exists():
         return {}
     try:
@@ -81,7 +88,7 @@ def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
 
     if options.action == "add":
         _check_name_is_free(users, options.name)
-        users[options.name] = User(options.name, _read_password_hash(), _parse_groups(options.groups))
+        users[options.name] = User(options.name, read_password_hash(), _parse_groups(options.groups))
         return f"Created user {options.name}"
 
     user = _find_user(users, options.name)
@@ -95,12 +102,12 @@ def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
         users[user.name] = replace(user, groups=_parse_groups(options.groups))
         return f"Changed the groups of {user.name}"
 
-    users[user.name] = replace(user, hash=_read_password_hash())
+    users[user.name] = replace(user, hash=read_password_hash())
     return f"Changed the password of {user.name}"
 
 
 def _check_name_is_free(users: dict[str, User], name: str) -> None:
-    spellings = _find_names_ignoring_case(users, name)
+    spellings = find_names_ignoring_case(users, name)
     if spellings:
         existing = spellings[0] if len(spellings) == 1 else name
         raise StartError(f"{existing} already exists; to change the password: zkdash user password {existing}")
@@ -111,7 +118,7 @@ def _find_user(users: dict[str, User], name: str) -> User:
     if name in users:
         return users[name]
 
-    spellings = _find_names_ignoring_case(users, name)
+    spellings = find_names_ignoring_case(users, name)
     if not spellings:
         raise StartError(f"user {name} not found")
     if len(spellings) > 1:
@@ -119,7 +126,7 @@ def _find_user(users: dict[str, User], name: str) -> User:
     return users[spellings[0]]
 
 
-def _find_names_ignoring_case(users: dict[str, User], name: str) -> list[str]:
+def find_names_ignoring_case(users: dict[str, User], name: str) -> list[str]:
     return [other for other in users if other.casefold() == name.casefold()]
 
 
@@ -131,29 +138,39 @@ def _parse_groups(text: str) -> tuple[str, ...]:
     return groups
 
 
-def _read_password_hash() -> str:
-    """Read a password, typed twice or from the first line of standard input, and return its hash."""
+def read_password_hash(default: str = "") -> str:
+    """Read a password, typed twice or from the first line of standard input, and return its hash.
+
+    If there is a `default`, an empty password stands for it.
+    """
     from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, hash_password
 
     if sys.stdin.isatty():
         password = getpass.getpass("Password: ")
-        if getpass.getpass("Repeat password: ") != password:
+        if (password or not default) and getpass.getpass("Repeat password: ") != password:
             raise StartError("the passwords don't match")
     else:
         password = sys.stdin.readline()
 
     password = password.strip()
+    if default and not password:
+        return default
     if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
         raise StartError(f"a password must have {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
     return hash_password(password)
 
 
-def _find_users_file(options: argparse.Namespace) -> Path:
+def _find_users_file(options: argparse.Namespace) -> tuple[Path, Path | None]:
+    """Return the users file, and the sign-in file of `zkdash setup` if that names it."""
     if options.file is not None:
-        return Path(options.file)
-    path = users_file(get_config_files(options), os.environ)
+        return Path(options.file), None
+    document = read_with_sign_in(get_config_files(options), build_command_environment(options), options.store)
+    path = read_users_path(document)
+    if path is None and document.errors:
+        raise StartError(str(document.errors[0]))
     if path is None:
         raise StartError(
+            "sign-in isn't set up: run zkdash setup NAME first. Or "
             "name the users file with --file FILE, or a configuration that has [access] users_file with -c FILE"
         )
-    return path
+    return path, find_used_file(document.files)

@@ -7,6 +7,8 @@ import shutil
 import stat
 import tempfile
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -55,3 +57,26 @@ def copy_owner_and_mode(new: Path, target: Path, mode: int) -> None:
             mode |= stat.S_IRGRP
         os.chown(new, folder_stat.st_uid, folder_stat.st_gid)
     new.chmod(mode)
+
+
+@contextmanager
+def acting_as_owner_of(folder: Path) -> Iterator[None]:
+    """Let root act as the user whom a directory belongs to, or its nearest parent that exists. Raises OSError.
+
+    That user can then use the new files, and can't make root write elsewhere with a symbolic link.
+    """
+    existing = next(each for each in (folder, *folder.absolute().parents) if os.path.lexists(each))
+    if os.geteuid() != _ROOT_ID or (folder_stat := existing.stat()).st_uid == _ROOT_ID:
+        yield
+        return
+
+    groups, group = os.getgroups(), os.getegid()
+    try:
+        os.setgroups([])
+        os.setegid(folder_stat.st_gid)
+        os.seteuid(folder_stat.st_uid)
+        yield
+    finally:
+        os.seteuid(_ROOT_ID)
+        os.setegid(group)
+        os.setgroups(groups)

@@ -19,7 +19,7 @@ from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import values
-from zkdash.config.access import AccessConfig, read_access, read_users_path
+from zkdash.config.access import AccessConfig, read_access
 from zkdash.config.alerts import ALERT_PREFIX, AlertConfig, AlertingConfig, SilenceConfig, read_routes, read_silences
 from zkdash.config.asab import read_asab_options
 from zkdash.config.certificates import warn_of_unusable_ca_variables
@@ -45,7 +45,7 @@ from zkdash.config.saved import Saved, Sections
 from zkdash.config.saved_sections import add_saved_sections, build_with_saved, find_invalid_edit, find_saved
 from zkdash.config.sections import SECTIONS, check_names, check_references, is_valid_section
 from zkdash.config.selections import warn_of_surprising_selections
-from zkdash.config.sign_in_file import read_with_sign_in
+from zkdash.config.sign_in_file import find_installation, override_listen, read_with_sign_in
 from zkdash.config.store import ReplicasConfig, StoreConfig, find_state_folder, read_store
 from zkdash.config.tag_trust import check_included_views, check_overridden_access, mark_untrusted_clusters
 from zkdash.config.web import SharingConfig, WebConfig, read_sharing, read_web
@@ -59,6 +59,7 @@ _INCLUDED_TEXTS = "included texts"
 """The key in LastValid of what the included files had in the last valid configuration."""
 SAVED_SECTIONS = "saved sections"
 """The same for what was saved in the browser."""
+_SIGN_IN_FILES = "sign-in files"
 
 
 class Origin:
@@ -69,6 +70,7 @@ class Origin:
         self.places = {section: document.location(section) for section in document.values}
         self.warnings = tuple(document.warnings)
         self.load_again = inputs.load_again
+        self.installation = find_installation(document, inputs.environ)
         self.main_texts = document.main_texts
         self.named_files = document.named_files
         self.ignored_changes = tuple(dict.fromkeys(map(str, document.ignored_changes)))
@@ -133,12 +135,14 @@ def load(
     """
     files = tuple(files)
     last_valid = {} if last_valid is None else last_valid
-    document = read_with_sign_in(files, environ, store_url, last_valid.get(_INCLUDED_TEXTS))
+    document = read_with_sign_in(
+        files, environ, store_url, last_valid.get(_INCLUDED_TEXTS), last_valid.get(_SIGN_IN_FILES)
+    )
     check_names(document)
 
     cluster_arguments = tuple(clusters_from_command_line)
     if listen is not None:
-        document.override("web", "listen", listen, source="--listen")
+        override_listen(document, listen)
     if store_url is not None:
         document.override("store", "url", store_url, source="--store")
     add_command_line_clusters(document, cluster_arguments)
@@ -159,6 +163,7 @@ def load(
     if config.origin:
         config.origin.named_files.forget_unused()
     last_valid[_INCLUDED_TEXTS] = document.included_texts
+    last_valid[_SIGN_IN_FILES] = document.sign_in_files
     last_valid[SAVED_SECTIONS] = config.saved.sections
     return config
 
@@ -265,11 +270,6 @@ def _read_routes_again(document: Document, running: Iterable[AlertConfig]) -> tu
     route_by_name = {route.name: route for route in running} | valid_by_name
     names = [section.removeprefix(ALERT_PREFIX) for section in document.list_sections(ALERT_PREFIX)]
     return tuple(route_by_name[name] for name in names if name in route_by_name)
-
-
-def users_file(files: Iterable[Path], environ: Mapping[str, str]) -> Path | None:
-    """Return the path of the users file, for the command that creates it; None if it isn't configured."""
-    return read_users_path(read_with_sign_in(tuple(files), environ))
 
 
 def needs_restart(old: Config, new: Config) -> list[str]:

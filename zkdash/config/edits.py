@@ -14,6 +14,7 @@ from zkdash.common.tasks import Work
 from zkdash.config import FILE_POLL_INTERVAL_S, Config, Origin
 from zkdash.config.ini import ConfigError
 from zkdash.config.kubernetes import FixedListing
+from zkdash.config.sign_in_file import is_restart_due
 from zkdash.config.text_files import file_text
 
 L = get_logger(__name__)
@@ -32,7 +33,7 @@ class Edit:
 
 
 class ConfigEdits(Service):
-    """Calls `announce` when an edit appears, changes or is undone."""
+    """Calls `announce` when an edit appears, changes or is undone, and when `zkdash setup` has run."""
 
     def __init__(self, config: Callable[[], Config], announce: Callable[[], None]) -> None:
         self._config = config
@@ -40,6 +41,7 @@ class ConfigEdits(Service):
         self._edit: Edit | None = None
         self._texts_at_last_check: Texts = {}
         self._recheck_at = 0.0
+        self.is_restart_due_for_sign_in = False
 
     @property
     def pending(self) -> Edit | None:
@@ -54,6 +56,14 @@ class ConfigEdits(Service):
         while True:
             await asyncio.sleep(FILE_POLL_INTERVAL_S)
             await self.check()
+            await self.check_for_setup()
+
+    async def check_for_setup(self) -> None:
+        config = self._config()
+        is_due = await asyncio.to_thread(is_restart_due, config.store.url, config.access)
+        if is_due != self.is_restart_due_for_sign_in:
+            self.is_restart_due_for_sign_in = is_due
+            self._announce()
 
     async def check(self) -> None:
         """Check the files if they are the same as at the last call, so that half-written ones are left alone."""

@@ -68,6 +68,8 @@ class Document:
     """The values as they are written in the files that weren't included."""
     replaced_locations: dict[tuple[str, str], SourceLocation] = field(default_factory=dict)
     """Where options were set before a later file left out some of their words."""
+    sign_in_files: tuple[Path, ...] = ()
+    """The file of `zkdash setup`, if it existed when zkdash started."""
 
     def section(self, name: str) -> Mapping[str, str | None]:
         """Return the options that are set in a section, with their values."""

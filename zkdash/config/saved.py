@@ -93,7 +93,7 @@ class Saved:
 def find_own_file(store_url: str, environ: Mapping[str, str], suffix: str) -> Path | None:
     """With PostgreSQL, look where SQLite's file would be, so that a move loses neither alerts nor sign-in."""
     if store_url.startswith("sqlite:///"):
-        database = Path(store_url.removeprefix("sqlite:///")).absolute()
+        database = Path(os.path.expanduser(store_url.removeprefix("sqlite:///"))).absolute()  # noqa: PTH111 - it never raises
         return database.with_suffix(suffix) if database.name else None
     folder = find_state_folder(environ)
     return (folder / FILE_NAME).with_suffix(suffix) if folder else None

@@ -15,6 +15,7 @@ from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.ini import ConfigError, ConfigProblem, Document, add_section, redact
 from zkdash.config.saved import SAVED_SUFFIX, Problems, Saved, Sections, find_forbidden, find_own_file, read_saved
 from zkdash.config.sections import find_forms
+from zkdash.config.sign_in_file import is_restart_due
 
 if TYPE_CHECKING:
     from zkdash.config import Config
@@ -170,7 +171,11 @@ def _explain_why_off(own_config: Config, saved: Saved, environ: Mapping[str, str
         return "With PostgreSQL, nothing is saved in the browser, because all replicas need the same configuration."
 
     is_unconfigured = not own_config.files and not own_config.clusters
-    if mode == "yes" or is_unconfigured or saved.sections or os.path.lexists(saved.path):
+    if mode == "yes" or is_unconfigured or saved.sections:
+        return ""
+    if is_restart_due(own_config.store.url, own_config.access):  # the new file is for admins, not for every visitor
+        return "Saving in the browser begins when you restart zkdash."
+    if os.path.lexists(saved.path):
         return ""
     if "KUBERNETES_SERVICE_HOST" in environ:
         return "In Kubernetes, nothing is saved in the browser: the Helm values or manifests are the configuration."

@@ -63,6 +63,7 @@ async def move_to_postgresql(backup: Path, store: Store, progress: Progress) -> 
             with read_as_current_version(backup, progress) as source:
                 copier = _Copier(source, target, progress)
                 await copier.copy_tables()
+                await schema.save_compatibility(target)
                 return MoveReport(copier.copied_rows, copier.adjusted, keep_revocations(source, None))
         except sqlite3.Error as error:
             raise StartError(f"can't read {backup}: {error}; nothing was restored") from error

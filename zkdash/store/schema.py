@@ -129,10 +129,15 @@ OLDEST = "0013"
 """The HEAD of the oldest version that can use these tables, so an upgrade can be rolled back to it. It stays the same
 as long as migrations only add tables, and columns with a default.
 """
+OLDEST_WITH_SETUP = "0039"
+"""Earlier versions ignore the sign-in file of `zkdash setup`, so they would let everybody in."""
 # One row: the HEAD of the version that migrated the database last. This is Alembic's own table.
 version = Table("alembic_version", sa.MetaData(), Column("version_num", sa.String(32), primary_key=True))
 # One row: OLDEST as of the version that migrated the database last.
 compatibility = Table("compatibility", metadata, Column("oldest", Text, nullable=False))
+# One row once `zkdash setup` has run. At the next start, `new_link_owner` gets the links that were made without
+# sign-in, unless it's empty.
+sign_in_setup = Table("sign_in_setup", metadata, Column("new_link_owner", Text, nullable=False))
 # The replicas that share a PostgreSQL database. `seen_at` is by the database's clock. A replica that hasn't been seen
 # for a while has stopped.
 replicas = Table(
@@ -570,7 +575,15 @@ async def create_tables(connection: Connection) -> None:
     await connection.run_sync(metadata.create_all, checkfirst=False)
     await connection.run_sync(version.create)
     await connection.execute(version.insert(), {"version_num": HEAD})
-    await connection.execute(compatibility.insert(), {"oldest": OLDEST})
+    await save_compatibility(connection)
+
+
+async def save_compatibility(connection: Connection) -> None:
+    """Say which versions may use the database."""
+    has_setup = await connection.scalar(sa.select(sign_in_setup)) is not None
+    await connection.execute(compatibility.delete())
+    oldest = max(OLDEST, OLDEST_WITH_SETUP) if has_setup else OLDEST
+    await connection.execute(compatibility.insert(), {"oldest": oldest})
 
 
 @sa.event.listens_for(feed_identity, "after_create")

@@ -220,6 +220,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
 
     for_everybody: dict[str, object] = {
         "edit": dashboard.config_edits.pending if viewer.may_configure else None,
+        "sign_in_is_due": dashboard.config_edits.is_restart_due_for_sign_in and may_monitor,
         "may_reload": viewer.may_configure and not dashboard.needs_restart,
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,

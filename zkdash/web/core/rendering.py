@@ -23,10 +23,13 @@ from markupsafe import Markup
 import zkdash
 from zkdash.common.clock import format_duration, format_iso_time, now_ms
 from zkdash.common.events import CAUSE_WORDS, explain
+from zkdash.common.installation import Installation
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
+from zkdash.config import Config
+from zkdash.config.sign_in_file import explain_why_unavailable, list_own_files
 from zkdash.ensemble.names import add_server_ids, map_to_brief_names, name_servers_on_shared_hosts
 from zkdash.web.core import (
     DEMO_PANEL,
@@ -337,13 +340,23 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,
         "now": now_ms(),
         "has_old_links": SHARE_LINKS in request.app and request.app[SHARE_LINKS].has_old_live_pages,
-        "has_file": bool(request.app[ZKDASH].config.files),
+        "has_file": bool(list_own_files(config.files)),
+        "setup_command": partial(_format_setup_command, config),
         "here": page_url,
         "live_page": page_url if is_live else "",
         "is_shareable": route in request.app[SHARE_MODES] and MOMENT_NOTES not in request and not is_in_team_view,
         "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }
+
+
+def _format_setup_command(config: Config) -> str:
+    """Return the command that turns on sign-in for this zkdash; "" if it's on, or needs another way."""
+    if explain_why_unavailable(config.files, config.store.url, config.web, config.access):
+        return ""
+    installation = config.origin.installation if config.origin else Installation({}, ())
+    url = ["--url", "https://HOST:PORT"] if installation.is_image and not config.web.public_url else []
+    return installation.format_command("setup", "YOUR_NAME", *url)
 
 
 def render(request: web.Request, template: str, *, status: int = 200, **context: Any) -> web.Response:

@@ -1,0 +1,326 @@
+"""Turn on sign-in and HTTPS, so that colleagues can open zkdash.
+
+It creates a certificate, the first admin and a small configuration file beside the database. Your own files aren't
+changed. Run it again to change the URL, renew the certificate, reset a password or add an admin.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+from zkdash.access.audit import AuditEntry, add_entry
+from zkdash.cli import setup_address, setup_certificate
+from zkdash.cli.program import (
+    SERVICE_STATE_FOLDER,
+    Parser,
+    add_config_option,
+    build_command_environment,
+    get_config_files,
+    read_or_report,
+    say,
+)
+from zkdash.cli.user import find_names_ignoring_case, load_users, read_password_hash
+from zkdash.common import StartError
+from zkdash.common.clock import now_ms
+from zkdash.common.files import acting_as_owner_of
+from zkdash.common.installation import Installation
+from zkdash.common.invisible import escape_invisible
+from zkdash.common.words import count
+from zkdash.config import saved, sign_in_file, values
+from zkdash.config.access import GRANT_PREFIX, AccessConfig, User, write_users
+from zkdash.config.https import parse_listen
+from zkdash.config.ini import ConfigError, read
+from zkdash.config.options import read_section
+from zkdash.config.sections import find_forms
+from zkdash.config.sign_in_file import Sections, SetupFiles
+from zkdash.config.store import read_store
+from zkdash.config.web import WebConfig
+from zkdash.store import Store, sign_in_setup
+from zkdash.store.backup import database_file
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.schema import Connection
+
+T = TypeVar("T")
+_ADMINS = f"{GRANT_PREFIX}setup-admins"
+_EVERYBODY = f"{GRANT_PREFIX}setup-everybody"
+_BUSY_TIMEOUT_S = 30.0
+
+
+def parser() -> Parser:
+    parser = Parser(prog="zkdash setup", description=__doc__)
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument(
+        "name",
+        metavar="NAME",
+        nargs="?",
+        type=_parse_name,
+        help="the admin's username; asks for the password, or reads it from standard input",
+    )
+    what.add_argument("--undo", action="store_true", help="turn sign-in and HTTPS off again")
+    parser.add_argument(
+        "--url", type=setup_address.parse_url, help="where colleagues open zkdash (default: this machine's name)"
+    )
+    parser.add_argument(
+        "--keep-links",
+        action="store_true",
+        help="take over earlier share links even if visitors on other machines could create them",
+    )
+    add_config_option(parser, "the configuration that zkdash runs with")
+    parser.add_argument("--store", metavar="URL", help="the database, if zkdash runs with --store")
+    return parser
+
+
+def _parse_name(text: str) -> str:
+    """Accept the usernames that a grant reads as they are written."""
+    if not re.fullmatch(r"\w[\w.@+-]{0,99}", text):
+        raise argparse.ArgumentTypeError("write a username of at most 100 letters, digits and . _ - + @, such as ada")
+    return text
+
+
+@dataclass(frozen=True, slots=True)
+class _Current:
+    """What the user's own files say, without the sign-in file."""
+
+    installation: Installation
+    all_files: tuple[Path, ...]
+    store_url: str
+    web: WebConfig
+    access: AccessConfig
+    has_grants: bool
+
+    @property
+    def is_private(self) -> bool:
+        """Whether only people on this machine can open zkdash without sign-in."""
+        hosts = [*self.web.hosts, *filter(None, [setup_address.get_host(self.web.public_url)])]
+        return not self.web.without_sign_in and not self.access.proxies and all(map(values.is_loopback, hosts))
+
+
+def run(options: argparse.Namespace) -> int:
+    if not options.name and not options.undo:
+        parser().error("name the first admin, as in: zkdash setup ada")
+
+    current = read_or_report(lambda: _read_own_files(options))
+    files = sign_in_file.find_setup_files(current.store_url, current.installation.environ)
+    if files is None:
+        raise StartError(sign_in_file.NEEDS_SQLITE)
+    try:
+        with acting_as_owner_of(files.sign_in.parent):
+            if options.undo:
+                _undo(current, files)
+            else:
+                _set_up(current, files, options)
+    except OSError as error:
+        raise StartError(
+            f"can't write to {files.sign_in.parent}: {(error.strerror or str(error)).lower()}. "
+            "Correct that, and run this command again"
+        ) from None
+    return 0
+
+
+def _read_own_files(options: argparse.Namespace) -> _Current:
+    """Read only what matters here: the rest may refer to clusters on zkdash's command line. Raises ConfigError."""
+    installation = Installation(build_command_environment(options), get_config_files(options), options.store)
+    document = read(installation.files, installation.environ, find_forms)
+    if options.store is not None:
+        document.override("store", "url", options.store, source="--store")
+    current = _Current(
+        installation,
+        all_files=tuple(document.files),
+        store_url=read_store(document, installation.environ).url,
+        web=read_section(document, "web", WebConfig),
+        access=read_section(document, "access", AccessConfig),
+        has_grants=bool(document.list_sections(GRANT_PREFIX)),
+    )
+    if document.errors:
+        raise ConfigError(tuple(document.errors), {})
+    return current
+
+
+def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -> None:
+    """Check everything, ask for the password, and then write."""
+    old_sections = read_or_report(lambda: sign_in_file.read_sections(files.sign_in))
+    reason = sign_in_file.explain_why_unavailable(
+        current.all_files, current.store_url, current.web, current.access, is_first_run=not old_sections
+    )
+    if reason:
+        raise StartError(reason)
+    _check_database(current, files)
+
+    sections = _choose_sections(current, files, old_sections, options.url)
+    url = sections["web"]["public_url"]
+    users_file = files.sign_in.parent / sections["access"]["users_file"]
+    users = load_users(users_file)
+    name = options.name if options.name in users else next(iter(find_names_ignoring_case(users, options.name)), "")
+    has_own_certificate = sections["web"].get("cert") != files.certificate.name
+    if not has_own_certificate and "key_password" not in sections["web"]:
+        setup_certificate.check_pair(files.certificate, files.key)
+    _explain_url(url, sections["web"]["listen"])
+    admin = _ask_for_password(users.get(name), options.name)
+    _add_admin(sections, admin.name)
+
+    # Nothing has an effect before the sign-in file is there, and zkdash can start with all that it names.
+    _write_store(current.store_url, sign_in_setup.find_new_link_owner)  # creates the database and its directory
+    if not has_own_certificate:
+        setup_certificate.ensure_certificate(files.certificate, files.key, setup_address.get_host(url))
+    write_users(users_file, (users | {admin.name: admin}).values())
+    sign_in_file.write_sections(files.sign_in, sections)
+    takes_links = options.keep_links or current.is_private
+    owner, titles = _write_store(current.store_url, lambda store: _note_setup(store, admin.name, takes_links))
+    if current.web.save_in_browser == "auto" and not os.path.lexists(files.saved):
+        saved.write_sections(files.saved, {})
+
+    say(f"{admin.name} is an admin. The settings are in {files.sign_in}.")
+    _report_links(owner, titles)
+    needs_restart = sections != old_sections or bool(owner)
+    is_self_signed = not has_own_certificate and not setup_certificate.is_somebody_elses(files.certificate)
+    _report_next_steps(current.installation, url, needs_restart=needs_restart)
+    if is_self_signed:
+        say("\nBrowsers warn of the self-signed certificate. To end that, replace these with your own:")
+        say(f"  {files.certificate}\n  {files.key}")
+
+
+def _check_database(current: _Current, files: SetupFiles) -> None:
+    """Keep people from setting up another zkdash than the one that they run, or one that they can't write to."""
+    database = database_file(current.store_url)
+    folder = next(each for each in files.sign_in.parents if os.path.lexists(each))
+    if not os.access(folder, os.W_OK | os.X_OK, effective_ids=True):
+        raise StartError(f"can't write to {folder}: run this as zkdash's user, or with sudo")
+    if database.exists():
+        return
+
+    if current.installation.is_service and os.geteuid() == 0 and not SERVICE_STATE_FOLDER.is_dir():
+        raise StartError(f"{SERVICE_STATE_FOLDER} doesn't exist yet. Start the service first: systemctl start zkdash")
+    say(f"There is no database at {database} yet. If zkdash has run, press Ctrl-C, and use its user, -c and --store.")
+
+
+def _choose_sections(current: _Current, files: SetupFiles, old: Sections, url: str | None) -> Sections:
+    """Return the content of the sign-in file. What it already has stays, except for the URL."""
+    if old:
+        sections = {section: dict(settings) for section, settings in old.items()}
+        sections["web"]["public_url"] = url or old["web"]["public_url"]
+        return sections
+
+    url = url or setup_address.choose_url(current.web, is_image=current.installation.is_image)
+    certificate = {} if current.web.cert else {"cert": files.certificate.name, "key": files.key.name}
+    return {
+        "web": {"listen": setup_address.choose_listen(current.web, url), **certificate, "public_url": url},
+        **({} if current.has_grants else {_EVERYBODY: {"users": "*", "role": "viewer"}}),
+        "access": {"sign_in": "basic", "users_file": files.users.name},
+    }
+
+
+def _add_admin(sections: Sections, name: str) -> None:
+    grant = sections.setdefault(_ADMINS, {"users": "", "role": "admin"})
+    admins = grant.get("users", "")
+    if name not in values.words(admins):
+        grant["users"] = f"{name}, {admins}" if admins else name  # a comment may follow the others
+
+
+def _explain_url(url: str, listen: str) -> None:
+    say(f"Colleagues will open {url}")
+    doubts = [setup_address.describe_unreachable_host(setup_address.get_host(url))]
+    doubts.append(setup_address.describe_other_port(url, parse_listen(listen)))
+    if any(doubts):
+        say(f"{' '.join(filter(None, doubts))} For another URL, press Ctrl-C, and use --url.")
+
+
+def _ask_for_password(user: User | None, name: str) -> User:
+    if user is None:
+        say(f"Choose a password for {name}.")
+        return User(name, read_password_hash())
+    say(f"Choose a new password for {user.name}, or press Enter to keep it.")
+    return replace(user, hash=read_password_hash(default=user.hash))
+
+
+def _write_store(url: str, change: Callable[[Connection], Awaitable[T]]) -> T:
+    """Run one transaction, also while zkdash runs. Raises StartError."""
+
+    async def open_and_write() -> T:
+        store = Store(url, busy_s=_BUSY_TIMEOUT_S)
+        await store.open()
+        try:
+            return await store.write(change)
+        except StoreUnavailable as error:
+            raise StartError(f"can't write to {error}. Correct that, and run this command again") from error
+        finally:
+            await store.close()
+
+    return asyncio.run(open_and_write())
+
+
+async def _note_setup(connection: Connection, admin: str, takes_links: bool) -> tuple[str, list[str]]:
+    """Return who gets the links that were made without sign-in, or "", and their titles."""
+    earlier_owner = await sign_in_setup.find_new_link_owner(connection)
+    links = await sign_in_setup.find_anonymous_links(connection, now_ms())
+    may_have_links = earlier_owner is None or bool(links)  # until the first restart, visitors can create more
+    owner = earlier_owner or (admin if takes_links and may_have_links else "")
+
+    await sign_in_setup.require_sign_in(connection, owner)
+    await add_entry(connection, AuditEntry("setup", admin))
+    return owner, [link["title"] for link in links]
+
+
+def _report_links(owner: str, titles: list[str]) -> None:
+    if not titles:
+        return
+    links = count(len(titles), "share link")
+    if owner:
+        say(f"\nAt the restart, {owner} takes over {links}. Colleagues need the new URL in front of /s/.")
+    else:
+        say(f"\nSign-in ends {links} that anybody could have created.")
+        say("To keep them, run this again with --keep-links, or take over some of them on Views.")
+    for title in titles:
+        say(f"  {escape_invisible(title)}")
+
+
+def _report_next_steps(installation: Installation, url: str, *, needs_restart: bool) -> None:
+    steps = [
+        _describe_restart(installation) if needs_restart else "If zkdash doesn't ask for a sign-in yet, restart it."
+    ]
+    steps.append(f"Sign in at {url}")
+    steps.append(f"Add a colleague: {installation.format_command('user', 'add', 'NAME')}")
+    say("\nNext:")
+    for number, step in enumerate(steps, 1):
+        say(f"  {number}. {step}")
+
+
+def _describe_restart(installation: Installation) -> str:
+    if installation.is_image:
+        return "Restart the container. If its port is only published on 127.0.0.1, recreate it with the same volume."
+    if installation.is_service:
+        return "Restart zkdash: sudo systemctl restart zkdash"
+    return "Restart zkdash: stop it, and start it as before."
+
+
+def _undo(current: _Current, files: SetupFiles) -> None:
+    """The store comes first, because zkdash wouldn't start if only the file was gone."""
+    has_store = not current.store_url.startswith("sqlite:") or database_file(current.store_url).exists()
+    was_noted = has_store and _write_store(current.store_url, _note_undo)
+    if os.path.lexists(files.sign_in):
+        files.sign_in.replace(files.undone)
+        say(f"Moved {files.sign_in} to {files.undone.name}. The users and the certificate are kept.")
+    elif not was_noted:
+        raise StartError(f"nothing to undo in {files.sign_in.parent}. Use the -c and --store that zkdash runs with")
+
+    if saved.read_saved(files.saved) == saved.Saved(files.saved):
+        files.saved.unlink(missing_ok=True)  # it's empty, and only turned on saving in the browser
+    if current.access.sign_in == "none":
+        who = "on this machine" if current.is_private else "who can reach it"
+        say(f"After a restart, zkdash has no sign-in: everybody {who} can open it.")
+    say("Earlier versions of zkdash can use the database again.")
+
+
+async def _note_undo(connection: Connection) -> bool:
+    """Return whether there was anything to undo."""
+    if await sign_in_setup.find_new_link_owner(connection) is None:
+        return False
+    await sign_in_setup.stop_requiring_sign_in(connection)
+    await add_entry(connection, AuditEntry("setup-undo"))
+    return True

@@ -86,6 +86,7 @@ PAGES = (
     "/versions",
     "/about",
     "/add-cluster",
+    "/clusters/orders-kafka/settings",
     "/clusters/orders-kafka/restart",
     "/clusters/orders-kafka/rule?path=/apps/*&when=exists",
     "/clusters/orders-kafka/changes",

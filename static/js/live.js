@@ -123,7 +123,7 @@ function holdUpdatesWhileTyping({ target }) {
   const section = target.closest("[data-holds-input]");
   if (!section) return;
 
-  const fields = [...section.querySelectorAll("input")];
+  const fields = [...section.querySelectorAll("input, textarea")];
   const isChanged = (field) => field.value !== field.defaultValue || field.checked !== field.defaultChecked;
   const hasInput = fields.some((field) => field.name !== "by" && isChanged(field));
   const wasHeld = section.hasAttribute("hx-morph-skip");

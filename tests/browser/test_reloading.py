@@ -13,8 +13,10 @@ def test_cluster_and_receiver_are_added_with_the_reload_button(zkdash, zookeeper
     banner = page.locator("#banner-edited")
     reload = page.get_by_role("button", name="Reload")
     page.goto(dash.url("/"))
-    page.get_by_label("Servers").fill(zookeeper.address)
+    page.get_by_label("Connection string").fill(zookeeper.address)
+    page.get_by_label("Name", exact=True).fill("prod")
     page.get_by_role("button", name="Test connection").click()
+    expect(page.locator("#cluster-result")).to_contain_text("Connected.")
     lines = page.get_by_role("region", name="Configuration", exact=True).inner_text()
 
     dash.configure(lines.replace("servers", "servrs"))

@@ -73,7 +73,7 @@ def of_znode(tail: str, **cases: Case) -> View:
 VIEWS = {
     "/": View(
         "/",
-        first=("/", "No clusters configured"),
+        first=("/", "Add your first cluster"),
         connecting=("/", "Monitoring started"),
         empty="without a cluster it is the first start",
         partly=("/", "Production"),
@@ -265,6 +265,16 @@ VIEWS = {
     "/help/{page}": plain("/help/access"),
     "/locale": plain("/locale"),
     "/add-cluster": plain("/add-cluster"),
+    "/clusters/{name}/settings": of_cluster(
+        "/settings",
+        connecting=("/clusters/away/settings", "Cluster settings"),
+        empty=NOT_EMPTY,
+        partly="only admins of all clusters may open it",
+        lost=("/clusters/gone/settings", "Cluster settings"),
+        large=ONE_THING,
+        error=("/clusters/none/settings", NOT_THERE),
+        live=False,
+    ),
     "/next": plain(
         "/next",
         first=("/next", "will appear here once you add a cluster"),

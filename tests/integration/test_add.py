@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import urlencode
@@ -21,7 +20,6 @@ from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
 from zkdash.common.system import is_in_container
-from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
 from zkdash.demo import free_port
 
@@ -105,15 +103,16 @@ def test_add_cluster_page_tests_the_address_and_shows_the_configuration(shared_d
     tree.make("/a")
     status, text = form(shared_dash, f"name=new&label=New&servers={tree.server.address}&path={tree.root}")
     assert status == 200
-    assert f"{tree.root} has 1 child." in text
-    assert f"[zookeeper:new] servers = {tree.server.address} path = {tree.root} label = New" in " ".join(text.split())
+    assert "zkdash can read the znodes." in text
+    assert f"[zookeeper:new] servers = {tree.server.address}{tree.root} label = New" in " ".join(text.split())
+    assert "new" not in [cluster["name"] for cluster in shared_dash.api("/clusters")["clusters"]]
 
 
 def test_the_page_names_the_invalid_field(shared_dash: ZkDashProcess) -> None:
     status, text = form(shared_dash, "name=new&servers=zk1:99999999")
     assert status == 400
     assert "port" in text
-    assert "Configuration to add" not in text
+    assert "[zookeeper:new]" not in text
 
 
 async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(tmp_path: Path, link: Proxy) -> None:
@@ -125,22 +124,13 @@ async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(
     assert link.accepted == 0
 
 
-async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path, link: Proxy) -> None:
-    async with running_site(tmp_path, "prod") as site:
-        site.platform.config = replace(site.platform.config, clusters=(ClusterConfig("prod", (("zk1", 2181),)),))
-        form = {"name": "prod", "servers": link.address, "path": "", "label": ""}
-        async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
-            assert (answer.status, "A cluster with this name already exists." in await answer.text()) == (400, True)
-    assert link.accepted == 0
-
-
 def test_form_uses_the_defaults_of_clusters_but_sends_no_password(zkdash, proxy, tree: Tree) -> None:
     tree.make("/secret", acl=[make_digest_acl("me", "password", all=True)])
     admin_server = proxy()
-    form = urlencode({"name": "new", "servers": tree.server.address}).encode()
+    form = urlencode({"name": "new", "servers": f"{tree.server.address}{tree.root}/secret"}).encode()
     headers = OUR_FORM | {"Content-Type": "application/x-www-form-urlencoded"}
     defaults = (
-        f"[zookeeper]\nadmin = http://{{host}}:{admin_server.port}/commands\npath = {tree.root}/secret\n"
+        f"[zookeeper]\nadmin = http://{{host}}:{admin_server.port}/commands\n"
         "auth = me:password\n[zookeeper:old]\nservers = 127.0.0.1:1\nadmin = off\n"
     )
     dash = zkdash(config=defaults).start()

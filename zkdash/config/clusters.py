@@ -222,7 +222,8 @@ class ClusterConfig:
     that check is off. `applications` are the configured (type, path) pairs; None turns the search for applications off.
     `record` are the subtrees whose changes are recorded: with watches, or if `observer` isn't None, by connecting as an
     observer to these quorum ports (if empty, those in the ensemble's own configuration). `srv` is the name of the SRV
-    records that list the servers, or "". For `is_trusted`, see tag_trust.py.
+    records that list the servers, or "". For `is_trusted`, see tag_trust.py. Advice for a cluster that `is_saved` in
+    the browser names its form, and no option.
     """
 
     name: str
@@ -320,6 +321,7 @@ class ClusterConfig:
     section: str = ""
     srv: str = ""
     is_trusted: bool = True
+    is_saved: bool = field(default=False, compare=False)
 
     @property
     def identity(self) -> ClusterIdentity:
@@ -609,6 +611,7 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
         servers=servers,
         srv=next((host for host, _ in servers if values.is_srv(host)), ""),
         section=reader.section,
+        is_saved=reader.document.location(reader.section) == SAVED,
         label=reader.own().read("label"),
         tags=_read_tags(reader),
         former_names=reader.own().read("former_name"),

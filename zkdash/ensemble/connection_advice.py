@@ -35,6 +35,18 @@ _TLS_ADVICE = {
     Diagnosis.CLIENT_CERTIFICATE: "Set cert and key to a valid client certificate that the server trusts.",
     Diagnosis.TLS_FAILED: "Check the server's TLS settings and its log.",
 }
+IN_SETTINGS = "in Cluster settings"
+_FORM_ADVICE = {
+    Diagnosis.TLS_MISMATCH: "Turn on TLS {where}.",
+    Diagnosis.CLOSES_CONNECTIONS: "If the port requires TLS, turn it on {where}. Otherwise, check the server log.",
+}
+_FORM_TLS_ADVICE = {
+    Diagnosis.TLS_MISMATCH: "Turn off TLS {where}, or use the servers' secureClientPort.",
+    Diagnosis.CLOSES_CONNECTIONS: "Check the server log. A client certificate needs the configuration file.",
+    Diagnosis.UNKNOWN_CA: "Trust the server's CA with SSL_CERT_FILE, or use the configuration file, and set ca.",
+    Diagnosis.WRONG_CERTIFICATE_NAME: "Use the host names that are in the servers' certificates.",
+    Diagnosis.CLIENT_CERTIFICATE: "Use the configuration file for this cluster, and set cert and key.",
+}
 _LEAVE_CONTAINER = FirstStep(
     "Check the port, and that ZooKeeper is running. "
     "If it's outside zkdash's container, use a name like host.docker.internal.",
@@ -42,7 +54,9 @@ _LEAVE_CONTAINER = FirstStep(
     help_path=CONNECTING_HELP,
 )
 CHECK_PATH = FirstStep(
-    "Check the cluster's path option.", why="zkdash never creates the configured path.", help_path=CONNECTING_HELP
+    "Check the path option, or the path in Cluster settings.",
+    why="zkdash never creates the configured path.",
+    help_path=CONNECTING_HELP,
 )
 _NOTHING_ANSWERS = (None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE)
 _QUORUM_PORTS = (2888, 3888)
@@ -65,13 +79,17 @@ def find_connection_step(cluster: ClusterFacts, ensemble: EnsembleStatus | None)
     return advise_on_connecting(cluster.config, status.diagnosis)
 
 
-def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> FirstStep:
+def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None, where: str = IN_SETTINGS) -> FirstStep:
+    """`where` says where the form of a saved cluster is."""
     if diagnosis in _DIAGNOSES_AT_QUORUM_PORTS and all(port in _QUORUM_PORTS for _, port in config.servers):
         return _USE_CLIENT_PORT
     if diagnosis is Diagnosis.REFUSED and all(is_loopback(host) for host, _ in config.servers) and is_in_container():
         return _LEAVE_CONTAINER
     if diagnosis is Diagnosis.ACCESS_DENIED:
-        return FirstStep(_advise_on_denied_access(config), help_path=CREDENTIALS_HELP)
+        return FirstStep(_advise_on_denied_access(config, where), help_path=CREDENTIALS_HELP)
+    form_advice = _FORM_TLS_ADVICE if config.tls else _FORM_ADVICE
+    if config.is_saved and diagnosis in form_advice:
+        return FirstStep(form_advice[diagnosis].format(where=where), help_path=TLS_HELP)
     if diagnosis in TLS_DIAGNOSES or (diagnosis is Diagnosis.CLOSES_CONNECTIONS and config.tls):
         return FirstStep(_advise_on_tls(config, diagnosis), help_path=TLS_HELP)
 
@@ -80,12 +98,20 @@ def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> 
     return FirstStep(_ADVICE[diagnosis], command=command, help_path=CONNECTING_HELP)
 
 
-def _advise_on_denied_access(config: ClusterConfig) -> str:
+def _advise_on_denied_access(config: ClusterConfig, where: str) -> str:
+    if config.is_saved:
+        return _advise_on_saved_credentials(config, where)
     if config.sasl:
         return "Check the credentials in the cluster's sasl option. If the servers use digest, set auth instead."
     if config.auth:
         return "If the servers use SASL, move the credentials from auth to the sasl option."
     return "Set user:password in the cluster's sasl or auth option."
+
+
+def _advise_on_saved_credentials(config: ClusterConfig, where: str) -> str:
+    if config.auth or config.sasl:
+        return f"Check the user and password {where}, and whether the servers use digest or SASL."
+    return f"Enter credentials {where}."
 
 
 def _advise_on_tls(config: ClusterConfig, diagnosis: Diagnosis) -> str:
@@ -96,8 +122,10 @@ def _advise_on_tls(config: ClusterConfig, diagnosis: Diagnosis) -> str:
     return _TLS_ADVICE[diagnosis]
 
 
-def advise_on_refused_znode(config: ClusterConfig) -> str:
+def advise_on_refused_znode(config: ClusterConfig, where: str = IN_SETTINGS) -> str:
     """Return what to try next. ZooKeeper accepts any password in `auth`, so only a refused znode shows a wrong one."""
+    if config.is_saved:
+        return _advise_on_saved_credentials(config, where)
     if config.auth and config.sasl:
         return "Check the password in auth, and that the ACL lets the user in auth or sasl read."
     if config.auth:

@@ -38,6 +38,7 @@ class ConnectionTest:
     """The result of a trial. `problems` are sentences that say what doesn't work and how to solve it.
 
     `status` is None if zkdash couldn't connect. `help_path` is the manual's section about the first problem.
+    `reason` and `diagnosis` say, without advice, why zkdash couldn't connect or couldn't read the path.
     """
 
     config: ClusterConfig
@@ -45,6 +46,9 @@ class ConnectionTest:
     problems: tuple[str, ...] = ()
     status: EnsembleStatus | None = None
     help_path: str = ""
+    reason: str = ""
+    diagnosis: Diagnosis | None = None
+    lacks_commands: bool = False
 
     @property
     def connected(self) -> bool:
@@ -71,16 +75,21 @@ async def try_cluster(config: ClusterConfig) -> ConnectionTest:
         problems=(*path_test.problems, *advice_on_commands),
         status=status,
         help_path=path_test.help_path or (SERVERS_HELP if advice_on_commands else ""),
+        reason=path_test.reason,
+        diagnosis=path_test.diagnosis,
+        lacks_commands=bool(advice_on_commands),
     )
 
 
 def _describe_failed_connection(config: ClusterConfig, error: ClusterUnavailable) -> ConnectionTest:
     reason = (error.reason or "no server responded").rstrip(".")
-    step = advise_on_connecting(config, error.diagnosis if error.reason else Diagnosis.NO_RESPONSE)
+    diagnosis = error.diagnosis if error.reason else Diagnosis.NO_RESPONSE
+    step = advise_on_connecting(config, diagnosis)
     advice = f"{step.text} To test the port, run: {step.command}" if step.command else step.text
     if error.diagnosis is Diagnosis.TLS_MISMATCH and not config.tls:
         config = replace(config, tls=TlsConfig())  # for the lines that are offered
-    return ConnectionTest(config, problems=(f"Connection failed: {reason}.", advice), help_path=step.help_path)
+    problems = (f"Connection failed: {reason}.", advice)
+    return ConnectionTest(config, problems=problems, help_path=step.help_path, reason=reason, diagnosis=diagnosis)
 
 
 async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) -> ConnectionTest:
@@ -89,14 +98,17 @@ async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) 
     except NoNodeError:
         problem = f"{config.path} doesn't exist in this cluster. zkdash never creates it: check the path."
     except NoAuthError:
-        problem = f"The ACL of {config.path} doesn't allow zkdash to read it. {advise_on_refused_znode(config)}"
-        return ConnectionTest(config, problems=(problem,), help_path=CREDENTIALS_HELP)
+        problem = f"The ACL of {config.path} doesn't allow zkdash to read it."
+        problems = (f"{problem} {advise_on_refused_znode(config)}",)
+        return ConnectionTest(
+            config, problems=problems, help_path=CREDENTIALS_HELP, reason=problem, diagnosis=Diagnosis.ACCESS_DENIED
+        )
     except (KazooException, ClusterUnavailable, OSError) as error:
         problem = f"{config.path} can't be read: {error or type(error).__name__}."
     else:
         finding = f"{config.path} has {stat.numChildren:,} {'child' if stat.numChildren == 1 else 'children'}."
         return ConnectionTest(config, found=(finding,))
-    return ConnectionTest(config, problems=(problem,), help_path=CONNECTING_HELP)
+    return ConnectionTest(config, problems=(problem,), help_path=CONNECTING_HELP, reason=problem)
 
 
 async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:

@@ -1,4 +1,4 @@
-"""The form that adds a cluster reports an error at the field that has it."""
+"""The form for a cluster reports an error at the field that has it, and says what can't be changed in it."""
 
 from __future__ import annotations
 
@@ -11,47 +11,133 @@ import pytest
 
 from tests.support.builders.config import Configured
 from tests.support.network.http import OUR_FORM
+from tests.support.website.html import Page
 from tests.support.website.site import READS, Site, running_site
+from zkdash import config
+from zkdash.common.events import Diagnosis
+from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.ensemble.trial import ConnectionTest
+from zkdash.features.clusters.connection_result import describe_test
 
 
 @pytest.fixture(scope="module")
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
-    async with running_site(tmp_path_factory.mktemp("site")) as running:
+    async with running_site(tmp_path_factory.mktemp("site"), "zookeeper") as running:
         yield running
 
 
+@pytest.fixture
+def try_cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
+    mock = AsyncMock(side_effect=ConnectionTest)
+    monkeypatch.setattr("zkdash.features.clusters.form_actions.try_cluster", mock)
+    return mock
+
+
+@pytest.fixture
+def configure(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    return lambda text: monkeypatch.setattr(site.platform, "config", Configured(tmp_path)(text))
+
+
+async def post(site: Site, status: int = 200, **form: str) -> str:
+    async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
+        assert answer.status == status
+        return await answer.text()
+
+
 @pytest.mark.parametrize(
-    ("name", "servers", "invalid_field"),
-    [("", "x:y", "name"), ("a b", "x:y", "name"), ("a", "x:y", "servers"), ("a", "x..y", "servers")],
+    ("form", "invalid_field"),
+    [
+        ({"name": "a b"}, "name"),
+        ({"name": "prod"}, "name"),
+        ({"name": "old"}, "name"),
+        ({"servers": "x:y"}, "servers"),
+        ({"servers": "x..y"}, "servers"),
+        ({"tags": "prod"}, "tags"),
+        ({"record": "config"}, "record"),
+    ],
 )
 @READS
-async def test_error_is_shown_at_its_field(site: Site, name: str, servers: str, invalid_field: str) -> None:
-    form = {"name": name, "servers": servers}
+async def test_error_is_shown_at_its_field_before_connecting(site, configure, try_cluster, form, invalid_field) -> None:
+    configure("[zookeeper:prod]\nservers = a\nformer_name = old\n")
 
-    async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
-        assert answer.status == 400
-        assert f'<p class="field__wrong" id="hint-{invalid_field}">' in await answer.text()
+    page = await post(site, 400, **{"name": "b", "servers": "b"} | form)
+
+    assert f'id="field-{invalid_field}-wrong"' in page
+    try_cluster.assert_not_called()
 
 
 @pytest.mark.parametrize("section", ["zookeeper", "zookeeper:prod"])
 @READS
-async def test_form_warns_if_its_lines_would_end_the_monitoring_of_a_cluster(
-    site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, section: str
-) -> None:
-    clusters = Configured(tmp_path)(f"[{section}]\nservers = a\n").clusters
-    monkeypatch.setattr(site.platform, "config", replace(site.platform.config, clusters=clusters))
-    monkeypatch.setattr("zkdash.features.clusters.add.try_cluster", AsyncMock(side_effect=ConnectionTest))
+async def test_form_warns_if_its_lines_would_end_the_monitoring_of_a_cluster(site, configure, try_cluster, section):
+    configure(f"[{section}]\nservers = a\n")
 
-    async with site.client.post("/add-cluster", data={"name": "b", "servers": "b"}, headers=OUR_FORM) as answer:
-        text = await answer.text()
+    text = await post(site, name="b", servers="b")
+
     assert "[zookeeper:b]" in text
     assert ("would no longer be monitored" in text) == (section == "zookeeper")
 
 
+@READS
+async def test_form_that_cannot_save_says_why_and_shows_the_lines(site, configure, try_cluster) -> None:
+    configure("[masking]\npaths = /vault\n[web]\nsave_in_browser = yes\n")
+
+    page = Page(await post(site, servers="zk1.orders.example", do="test")).line
+
+    assert "With [masking] paths, clusters can't be saved" in page
+    assert "[zookeeper:orders] servers = zk1.orders.example" in page
+    assert "Add anyway" not in page
+
+
 @pytest.mark.parametrize("admin", ["off", "http://a:8080/commands"])
-def test_trial_asks_no_admin_server_if_they_are_off_or_only_listed_for_other_servers(
-    tmp_path: Path, admin: str
-) -> None:
-    config = Configured(tmp_path)(f"[zookeeper]\nservers = a\nadmin = {admin}\n")
-    assert config.defaults_for_trials.admin == ()
+@READS
+async def test_trial_gets_no_credentials_and_no_admin_server_of_other_servers(site, configure, try_cluster, admin):
+    configure(f"[zookeeper]\nservers = a\nadmin = {admin}\nauth = me:one\nsasl = me:two\n")
+
+    await post(site, servers="b", do="test")
+
+    (cluster,) = try_cluster.call_args.args
+    assert (cluster.admin, cluster.auth, cluster.sasl) == ((), (), None)
+
+
+@pytest.mark.parametrize(
+    ("text", "arguments", "environ", "origin"),
+    [
+        ("[zookeeper]\nservers = a\nsasl = me:s3cret\n", [], {}, "in the configuration file"),
+        ("", ["zookeeper=a"], {}, "on the command line"),
+        ("", [], {"ASAB_ZOOKEEPER_SERVERS": "a"}, "in the environment"),
+    ],
+)
+@READS
+async def test_settings_say_where_a_cluster_is_defined(site, tmp_path, monkeypatch, text, arguments, environ, origin):
+    file = tmp_path / "zkdash.conf"
+    file.write_text(text)
+    loaded = config.load([file], environ, arguments, store_url=f"sqlite:///{tmp_path}/zkdash.sqlite")
+    monkeypatch.setattr(site.platform, "config", loaded)
+    monkeypatch.setattr(site["zookeeper"], "config", loaded.clusters[0])
+
+    page = await site.text("/clusters/zookeeper/settings")
+
+    assert f"Defined {origin}" in page
+    assert 'name="do"' not in page
+    assert "s3cret" not in page
+
+
+@pytest.mark.parametrize(
+    ("tls", "diagnosis", "fold", "advice"),
+    [
+        (None, Diagnosis.CLOSES_CONNECTIONS, "tls", "turn it on below"),
+        (None, Diagnosis.TLS_MISMATCH, "tls", "Turn on TLS below"),
+        (TlsConfig(), Diagnosis.TLS_MISMATCH, "tls", "Turn off TLS below"),
+        (TlsConfig(), Diagnosis.UNKNOWN_CA, "tls", "configuration file"),
+        (TlsConfig(), Diagnosis.CLIENT_CERTIFICATE, "tls", "configuration file"),
+        (None, Diagnosis.ACCESS_DENIED, "credentials", "Enter credentials below"),
+        (None, Diagnosis.REFUSED, "", "Check the host and port"),
+    ],
+)
+def test_failure_opens_the_fold_that_may_help(tls, diagnosis, fold, advice) -> None:
+    cluster = replace(ClusterConfig("a", (("zk1", 2181),)), tls=tls, is_saved=True)
+
+    result = describe_test(cluster, ConnectionTest(cluster, reason="it failed", diagnosis=diagnosis))
+
+    assert (result.has_failed, result.fold) == (True, fold)
+    assert advice in result.step.text

@@ -362,7 +362,7 @@ async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
 async def test_a_page_without_clusters_says_how_to_add_one(empty_site: Site) -> None:
     page = await empty_site.text("/")
 
-    assert "No clusters configured" in page
+    assert "Add your first cluster" in page
     assert re.search(r'action="/add-cluster".*name="servers".*zkdash demo', page, re.DOTALL)
     assert "<title>no clusters · zkdash</title>" in page
 
@@ -490,6 +490,8 @@ async def test_only_admins_are_offered_to_add_a_cluster(tmp_path: Path) -> None:
             assert "Getting started" in page
             assert ("Add another cluster" in page) is may_add
             await site.text("/add-cluster", 200 if may_add else 403, headers=headers)
+            await site.text("/clusters/a/settings", 200 if may_add else 403, headers=headers)
+            assert ("Cluster settings…" in await site.text("/clusters/a", headers=headers)) is may_add
 
 
 @pytest.mark.parametrize(
@@ -508,6 +510,7 @@ async def test_visitors_are_only_offered_to_add_a_cluster_if_they_can(
         assert "Getting started" in page
         assert ("Add another cluster" in page) is may_add
         await site.text("/add-cluster", 200 if may_add else 403)
+        await site.text("/clusters/a/settings", 200 if may_add else 403)
 
 
 async def test_getting_started_names_only_clusters_whose_servers_refuse_commands(

@@ -86,6 +86,7 @@ PLAIN_PAGES = {
     "about": "/about",
     "versions": "/versions",
     "add a cluster": "/add-cluster",
+    "cluster settings": "/clusters/prod/settings",
     "rolling restart": "/clusters/prod/restart",
     "alert about znodes": "/clusters/prod/rule?path=/apps/*&when=exists",
     "changes": "/clusters/prod/changes",

@@ -35,6 +35,9 @@ class FakeAccess:
     def may_add_clusters(self, person: Person) -> bool:
         return person.is_admin
 
+    def explain_why_not_save(self, _person: Person, _request: object) -> str:
+        return "Saving in the browser is off."
+
     def normalize(self, name: str) -> str:
         return name
 

@@ -22,7 +22,7 @@ PACKETS_METRIC = "packets_received"
 MNTR_MARKER_METRIC = "watch_count"
 """A metric that all versions report, but not in their answer to `srvr`."""
 ADMIN_SERVER_REMEDY = (
-    "If AdminServer is already enabled, set zkdash's admin option to its address. "
+    "If AdminServer is already enabled, set zkdash's admin option to its address, or its port in Cluster settings. "
     f"Otherwise, set {ADMIN_SERVER} and restrict its port to trusted hosts."
 )
 

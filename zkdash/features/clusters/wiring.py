@@ -7,7 +7,17 @@ from zkdash.alerts.topics import ALERTS_CHANGED, INCIDENT_CHANGED
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.topics import VERDICT_CHANGED
-from zkdash.features.clusters import add, api, availability, availability_api, charts, clients, clients_api, pages
+from zkdash.features.clusters import (
+    api,
+    availability,
+    availability_api,
+    charts,
+    clients,
+    clients_api,
+    form_actions,
+    form_page,
+    pages,
+)
 from zkdash.features.clusters.server_page import show_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS, ClusterViews
 from zkdash.history.topics import SERVER_STATES_RECORDED
@@ -41,8 +51,10 @@ def setup(app: App) -> None:
         "/clusters/{name}/series.json",
         "/clusters/{name}/servers/{server}",
     )
-    site.add_page("/add-cluster", add.show_form, RequiredRole.OPERATOR)
-    site.add_action("/add-cluster", add.submit_form)
+    site.add_page("/add-cluster", form_page.show_new_cluster, RequiredRole.OPERATOR)
+    site.add_page("/clusters/{name}/settings", form_page.show_settings, RequiredRole.OPERATOR)
+    site.add_action("/add-cluster", form_actions.submit_form)
+    site.add_action("/remove-cluster", form_actions.remove_cluster)
     site.add_parameters_without_names("as", "watches", "window")
     site.add_api(api)
     site.add_api(availability_api)

@@ -23,6 +23,7 @@ from zkdash.features.overview.counts import SEVERITY_STATES, WORD_BY_STATE
 from zkdash.features.overview.frame import GROUP_COOKIE
 from zkdash.features.overview.groups import Grouping, offer_groupings, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
+from zkdash.web.components.cluster_form import ClusterForm, build_form_variables
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.components.page_filter import PageFilter, narrow_by_tag, parse_page_filter
@@ -265,6 +266,10 @@ def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     return request.app[BOARD].getting_started.is_newly_installed and viewer.sees_every_cluster and not is_hidden
 
 
+def _build_first_cluster_variables(request: web.Request) -> dict[str, Any]:
+    return build_form_variables(request, ClusterForm()) | {"is_shareable": False}
+
+
 def _build_template_variables(
     request: web.Request,
     viewer: Permissions,
@@ -301,7 +306,9 @@ def _build_template_variables(
     label_by_state = {state: count.word.capitalize() for state, count in counts.items()}
     identities = board.cards.list_identities(viewer)
     has_many_clusters = board.cards.has_many_clusters(viewer)
+    shows_form = viewer.may_configure and viewer.sees_every_cluster and not identities
     return {
+        **(_build_first_cluster_variables(request) if shows_form else {"form": None}),
         "content": content,
         "offered_groupings": offer_groupings(identities, are_many=has_many_clusters) if order == DEFAULT_ORDER else {},
         "chosen_grouping": board.cards.group_visible(viewer, grouping)[0],

@@ -37,6 +37,7 @@ EVERYWHERE = (("0.0.0.0", 2180),)  # noqa: S104 - nothing listens
 HEAD_OF_1_7 = "0038"
 IMAGE = "[web]\nlisten = 0.0.0.0:2180, 0.0.0.0:8080\nwithout_sign_in = anyone may look and silence alerts\n"
 ADDRESS_BY_HOST = {"zk.example.com": "192.0.2.1", "other.example.com": "192.0.2.2", "laptop": "127.0.1.1"}
+ADDRESS_BY_HOST["192.0.2.7"] = "192.0.2.7"
 
 
 class Machine:
@@ -103,6 +104,8 @@ def machine(tmp_path, monkeypatch, capsys) -> Machine:
     monkeypatch.setattr("zkdash.access.passwords.HASHER", PasswordHasher(time_cost=1, memory_cost=8, parallelism=1))
     monkeypatch.setattr(setup_address, "_resolve", lambda host: list(filter(None, [ADDRESS_BY_HOST.get(host)])))
     monkeypatch.setattr("socket.getfqdn", lambda: "laptop")
+    monkeypatch.setattr("socket.gethostname", lambda: "laptop")
+    monkeypatch.setattr(setup_address, "_ROUTING_TABLE", tmp_path / "routes")
     return Machine(tmp_path, monkeypatch, capsys)
 
 
@@ -139,7 +142,7 @@ def test_own_grants_are_not_widened(machine):
         ("", ["ada", "--url", "https://$HOME"], 2, "write https://"),
         ("", ["ada", "--url", "https://0.0.0.0:2180"], 2, "write https://"),
         ("", ["ada", "--url", "https://zk.example.com:99999"], 2, "write https://"),
-        ("", ["ada"], 1, "reach this one as laptop. Add the URL"),
+        ("", ["ada"], 1, "reach this one. Add the URL"),
         ("", ["--undo"], 1, "nothing to undo"),
         ("[web]\nlisten = nonsense\n", ["ada"], 1, "1 error in the configuration"),
         ("[store]\nurl = postgresql://db/zkdash\n", ["ada"], 1, "needs SQLite"),
@@ -187,6 +190,17 @@ def test_doubtful_url_is_explained_before_the_password(machine, url, doubt):
 def test_url_and_addresses_follow_the_configuration(machine, monkeypatch, web, url, listen):
     monkeypatch.setattr("socket.getfqdn", lambda: "zk.example.com")
     assert (setup_address.choose_url(web, is_image=False), setup_address.choose_listen(web, url)) == (url, listen)
+
+
+def test_only_address_stands_in_for_a_name_that_others_may_not_find(machine):
+    def set_addresses(*addresses: str) -> None:
+        routes = [f"  |-- {address}\n     /32 host LOCAL\n" for address in addresses]
+        (machine.folder / "routes").write_text("".join([*routes, "  |-- 192.0.2.255\n     /32 link BROADCAST\n"] * 2))
+
+    set_addresses("127.0.0.1", "192.0.2.7", "172.17.0.1")
+    assert "has the addresses 192.0.2.7 and 172.17.0.1" in machine.run("setup", "ada", code=1)
+    set_addresses("127.0.0.1", "192.0.2.7")
+    assert "Colleagues will open https://192.0.2.7:2180\n" in machine.run("setup", "ada")
 
 
 def test_image_does_not_guess_its_url():

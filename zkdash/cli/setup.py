@@ -65,7 +65,9 @@ def parser() -> Parser:
     )
     what.add_argument("--undo", action="store_true", help="turn sign-in and HTTPS off again")
     parser.add_argument(
-        "--url", type=setup_address.parse_url, help="where colleagues open zkdash (default: this machine's name)"
+        "--url",
+        type=setup_address.parse_url,
+        help="where colleagues open zkdash (default: this machine's name or address)",
     )
     parser.add_argument(
         "--keep-links",
@@ -151,9 +153,9 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     )
     if reason:
         raise StartError(reason)
+    sections = _choose_sections(current, files, old_sections, options.url)
     _check_database(current, files)
 
-    sections = _choose_sections(current, files, old_sections, options.url)
     url = sections["web"]["public_url"]
     users_file = files.sign_in.parent / sections["access"]["users_file"]
     users = load_users(users_file)

@@ -5,15 +5,18 @@ from __future__ import annotations
 import argparse
 import re
 import socket
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from zkdash.common import StartError
+from zkdash.common.words import listed
 from zkdash.config import values
 from zkdash.config.sign_in_file import format_https_addresses
 from zkdash.config.web import WebConfig
 from zkdash.zookeeper.addresses import server_name
 
 HTTPS_PORT = 443
+_ROUTING_TABLE = Path("/proc/net/fib_trie")
 _ALL_IPV4, _ALL_IPV6 = "0.0.0.0", "::"  # noqa: S104 - letting other machines in is the purpose
 _URL = re.compile(r"https://(?:[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*|\[[0-9a-f:.]+\])(?::[1-9][0-9]{0,4})?")
 
@@ -53,11 +56,25 @@ def choose_url(web: WebConfig, *, is_image: bool) -> str:
     if is_image:
         raise StartError(f"a container doesn't know its host's name and published port. {advice}")
 
-    host = next((host for host, _ in web.listen if _is_for_others(host)), None) or socket.getfqdn().lower()
-    url = f"https://{server_name(host, port)}"
-    if not _is_valid(url) or describe_unreachable_host(host):
-        raise StartError(f"zkdash can't tell whether other machines reach this one as {host}. {advice}")
-    return url
+    addresses = _list_own_addresses()
+    hosts = [host for host, _ in web.listen if _is_for_others(host)]
+    hosts += [socket.getfqdn(), socket.gethostname(), *(addresses if len(addresses) == 1 else ())]
+    for host in hosts:
+        url = f"https://{server_name(host.lower(), port)}"
+        if _is_valid(url) and not describe_unreachable_host(host):
+            return url
+    choice = f", which has the addresses {listed(addresses, 6)}" if len(addresses) > 1 else ""
+    raise StartError(f"can't tell how other machines reach this one{choice}. {advice}")
+
+
+def _list_own_addresses() -> list[str]:
+    """Return this machine's IPv4 addresses for others; none except on Linux. Its name often resolves to 127.0.1.1."""
+    try:
+        table = _ROUTING_TABLE.read_text(encoding="ascii")
+    except OSError:
+        return []
+    addresses = dict.fromkeys(re.findall(r"([\d.]+)\n\s+/32 host LOCAL", table))
+    return [address for address in addresses if _is_for_others(address) and not address.startswith("169.254.")]
 
 
 def _is_for_others(host: str) -> bool:

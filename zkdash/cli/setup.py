@@ -179,7 +179,7 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
         saved.write_sections(files.saved, {})
 
     say(f"{admin.name} is an admin. The settings are in {files.sign_in}.")
-    _report_links(owner, titles)
+    _report_links(owner, titles, url)
     needs_restart = sections != old_sections or bool(owner)
     is_self_signed = not has_own_certificate and not setup_certificate.is_somebody_elses(files.certificate)
     _report_next_steps(current.installation, url, needs_restart=needs_restart)
@@ -269,12 +269,12 @@ async def _note_setup(connection: Connection, admin: str, takes_links: bool) -> 
     return owner, [link["title"] for link in links]
 
 
-def _report_links(owner: str, titles: list[str]) -> None:
+def _report_links(owner: str, titles: list[str], url: str) -> None:
     if not titles:
         return
     links = count(len(titles), "share link")
     if owner:
-        say(f"\nAt the restart, {owner} takes over {links}. Colleagues need the new URL in front of /s/.")
+        say(f"\nAt the restart, {owner} takes over {links}. For colleagues, replace the part before /s/ with {url}")
     else:
         say(f"\nSign-in ends {links} that anybody could have created.")
         say("To keep them, run this again with --keep-links, or take over some of them on Views.")

@@ -120,6 +120,7 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
         for table in (table for table in tables if not execute(upgraded, select_all(table))):
             for row in ROWS[table.name]:
                 insert(upgraded, table, **row)
+        execute(upgraded, "UPDATE compatibility SET oldest = ?", schema.OLDEST_WITH_SETUP)  # as zkdash setup does
         shutil.copy(upgraded, backup)
     before = backup.read_bytes(), sorted(tmp_path.iterdir())
 
@@ -133,12 +134,6 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
         expected = [] if table.name in OF_PROCESSES else execute(upgraded, select_all(table))
         assert Counter(rows) == Counter(expected), table.name
     make_tables(target.url)
-
-
-def test_store_that_requires_sign_in_stays_closed_to_earlier_versions(target, backup):
-    insert(backup, schema.sign_in_setup, new_link_owner="")
-    assert target.restore(backup) == 0
-    assert target.sql("TABLE compatibility") == schema.OLDEST_WITH_SETUP
 
 
 def test_tables_are_those_of_a_new_database(target, backup, postgresql):

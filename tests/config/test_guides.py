@@ -50,7 +50,8 @@ def merge(*texts):
 
 BLOCKS = [(page.stem, block) for page in sorted(ROOT.glob("docs/guides/*.md")) for block in list_blocks(page)]
 QUICK_START = merge(*list_blocks(ROOT / "docs/get-started.md"), FURTHER_CLUSTERS)
-SIGN_IN = next(block for _, block in BLOCKS if "users_file" in block)
+SIGN_IN = next(block for block in list_blocks(ROOT / "docs/reference/sign-in.md") if "users_file" in block)
+BLOCKS.append(("sign-in", SIGN_IN))
 SIGNED_IN = merge(QUICK_START, SIGN_IN)
 
 

@@ -56,7 +56,8 @@ class NotifierType:
     """A type of notifier. `read` returns the settings in a section, or notes the errors and returns None.
 
     `urls` are patterns of URLs that select this type if `type` isn't set. `settings` is the class of its settings,
-    which another type's `read` may return if the URL belongs to this one.
+    which another type's `read` may return if the URL belongs to this one. `find_successor` returns the type to which
+    its own `read` may pass a URL on.
     """
 
     name: str
@@ -65,6 +66,7 @@ class NotifierType:
     read: Callable[[SectionReader], Settings | None]
     urls: tuple[str, ...] = ()
     settings: type | None = None
+    find_successor: Callable[[str], NotifierType | None] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -344,4 +344,9 @@ _DESCRIPTION = (
 )
 _EXAMPLE_URL = "mailtos://user:password@mail.example.com?to=ops@example.com"
 _BASE_KIND = define_apprise_notifier("apprise", _DESCRIPTION, _EXAMPLE_URL, AppriseSettings, *_RECOGNISED_URLS)
-KIND = replace(_BASE_KIND, options=(*_BASE_KIND.options, robots.SECRET, robots.KEYWORD), read=_read_settings)
+KIND = replace(
+    _BASE_KIND,
+    options=(*_BASE_KIND.options, robots.SECRET, robots.KEYWORD),
+    read=_read_settings,
+    find_successor=find_notifier_for_url,
+)

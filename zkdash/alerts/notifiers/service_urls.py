@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
+from zkdash.alerts.notifiers.apprise_library import describe_url_format, parse_apprise_url
 
 _REPLACEMENT_BY_NON_WEBHOOK_URL = {
     r"events\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash",
@@ -52,10 +52,22 @@ WORKFLOW_URL = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(
 
 @dataclass(frozen=True, slots=True)
 class OwnFormat:
-    """`line` is the line of configuration that selects the service's format. It has no more of a URL than its host."""
+    """`line` is the line of configuration that selects the service's format, and `url` does that by itself.
+
+    They have no more of the given URL than its host.
+    """
 
     service: str
     line: str
+    url: str
+
+    @property
+    def advice_without_options(self) -> str:
+        """The warning for a saved receiver, which can't have a `type`."""
+        return (
+            f"this looks like {self.service}, which needs its own format, so alerts may arrive blank or not at all: "
+            f"write the URL as {self.url}"
+        )
 
 
 def find_replacement_for_rejecting_url(url: str) -> str:
@@ -73,11 +85,12 @@ def find_own_format(url: str) -> OwnFormat | None:
         if re.match(pattern, _from_hostname_on(url)):
             host_and_port = parts.netloc.rpartition("@")[2]
             spelling = replacement.format(s=parts.scheme.removeprefix("http"), host=host_and_port)
-            return OwnFormat(name, f"url = {spelling}")
+            return OwnFormat(name, f"url = {spelling}", spelling)
 
     may_be_known = any(domain in (parts.hostname or "") for domain in _DOMAINS_KNOWN_TO_APPRISE)
     if may_be_known and not WORKFLOW_URL.search(url) and (service := parse_apprise_url(url)) is not None:
-        return OwnFormat(str(service.service_name), "type = apprise")
+        spelling = describe_url_format(service.url().partition(":")[0])
+        return OwnFormat(str(service.service_name), "type = apprise", spelling)
     return None
 
 

@@ -150,7 +150,7 @@ async def test_test_message_is_sent_like_any_other(store: Store, clock: Clock, t
         assert there.hits[0].is_signed_with(b"key")
         (attempt,) = await here.alerts.attempts(made.id)
         assert (attempt.n, attempt.status) == (1, 200)
-        assert attempt.error.startswith("sent as zkdash's own JSON")
+        assert attempt.error.startswith("sent as JSON")
         with pytest.raises(LookupError):
             await here.alerts.actions.send_test("nobody", "ada")
 

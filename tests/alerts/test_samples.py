@@ -46,7 +46,7 @@ async def test_template_gets_a_sample_that_is_marked_as_a_test(tmp_path):
     assert (result.error, result.note) == ("", "")
     assert (message_type, data["kind"], incident["severity"]) == ("test", "test", "info")
     assert data["title"] == incident["headline"] == "Test notification from zkdash (ops)"
-    assert data["text"].startswith("This is a test, sent by Ann. No action is needed.")
+    assert data["text"].startswith("This is a test from Ann. No action is needed.")
     assert "23:13:20 JST" in data["text"]
     assert (data["cluster"], incident["url"]) == (SAMPLE_CLUSTER, f"{PUBLIC_URL}/alerts")
 
@@ -102,8 +102,8 @@ async def test_default_json_has_no_sample(tmp_path, lines):
 @pytest.mark.parametrize(
     ("lines", "code", "remark", "step"),
     [
-        ("", 204, "sent as zkdash's own JSON", NextStep.USE_OWN_FORMAT),
-        ("", 400, "HTTP 400 Bad Request; sent as zkdash's own JSON", NextStep.USE_OWN_FORMAT),
+        ("", 204, "sent as JSON", NextStep.USE_OWN_FORMAT),
+        ("", 400, "HTTP 400 Bad Request; sent as JSON", NextStep.USE_OWN_FORMAT),
         ("", 401, "HTTP 401 Unauthorized", NextStep.CHECK_CREDENTIALS),
         ("cloudevents = structured", 204, "", None),
     ],

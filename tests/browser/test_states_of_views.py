@@ -408,6 +408,7 @@ VIEWS = {
         partly=("/alerts/receivers", "None that you can see"),
         lost=("/alerts/receivers", "Critical: gone"),
     ),
+    "/alerts/receivers/new": plain("/alerts/receivers/new", error="test_receiver_form.py fills it in", live=False),
     "/alerts/deliveries": View(
         "/alerts/deliveries",
         first=("/alerts/deliveries", "No deliveries yet"),

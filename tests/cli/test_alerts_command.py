@@ -51,7 +51,7 @@ def conf(tmp_path: Path) -> Iterator[Path]:
 
 def test_alerts_test_reports_success_by_its_exit_code(conf: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert program.main(["alerts", "test", "good", "-c", str(conf)]) == 0
-    assert capsys.readouterr().out.startswith("good accepted the test (204): sent as zkdash's own JSON\nNext step: ")
+    assert capsys.readouterr().out.startswith("good accepted the test (204): sent as JSON\nNext step: ")
     assert program.main(["alerts", "test", "bad", "-c", str(conf)]) == 1
     output = capsys.readouterr().out
     assert output.startswith("bad didn't accept the test: ")

@@ -6,7 +6,7 @@ Every function works in its caller's transaction.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from urllib.parse import quote
@@ -14,6 +14,7 @@ from urllib.parse import quote
 from zkdash.alerts.causes import is_covered_by_acknowledging, may_share_note
 from zkdash.alerts.deliveries import (
     WEEKLY_ID_PREFIX,
+    Attempt,
     Delivery,
     DeliveryKind,
     DeliveryState,
@@ -29,7 +30,7 @@ from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
 from zkdash.store.events import take_event_lock
 from zkdash.store.queries import find_row
-from zkdash.store.rows import from_row
+from zkdash.store.rows import from_row, to_row
 from zkdash.store.schema import Connection
 
 
@@ -117,6 +118,23 @@ async def queue_test_message(
     author = clean_line(by, description="your name")
     delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=delivery_number)
     await delivery_rows.add(connection, [delivery.row])
+    return delivery
+
+
+async def add_accepted_test(connection: Connection, test: Delivery, attempt: Attempt) -> Delivery:
+    """Store a test that has been sent without the queue."""
+    delivery = replace(
+        test,
+        number=await delivery_rows.find_next_number(connection),
+        state=DeliveryState.SENT,
+        tries=1,
+        last_status=attempt.status,
+        last_error=attempt.error,
+        sent_at=attempt.at + attempt.took_ms,
+        retry_not_before=0,
+    )
+    await delivery_rows.add(connection, [delivery.row])
+    await delivery_rows.record_attempts(connection, delivery_rows=[delivery.row], attempt_rows=[to_row(attempt)])
     return delivery
 
 

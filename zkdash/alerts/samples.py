@@ -29,7 +29,7 @@ SAMPLE_CLUSTER = "(sample)"
 _OTHER_RULE = "no-leader"
 _SERVER = "zk1.invalid:2181"
 _REASON = f'{_SERVER} responded with "this is only a test"'
-_SENT_AS_OWN_JSON = "sent as zkdash's own JSON"
+_SENT_AS_OWN_JSON = "sent as JSON"
 _REJECTIONS_OF_BODY = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 
 
@@ -105,6 +105,11 @@ async def _check_other_messages(delivery: Delivery, route: AlertConfig, webhook:
         except TemplateTrouble as trouble:
             return webhook.explain_trouble(f"the template will fail for {description}", trouble)
     return ""
+
+
+def build_sample_loss(test: Delivery, route: AlertConfig) -> dict[str, Any]:
+    """Return the message that the route would get for a made-up LOST. It's only for showing."""
+    return _build_sample(DeliveryKind.FIRING, test, route)
 
 
 def _build_sample(

@@ -6,12 +6,13 @@ from collections.abc import Callable
 
 from zkdash.alerts.actions import (
     Acknowledgement,
+    add_accepted_test,
     queue_test_message,
     queue_weekly_message,
     resend_delivery,
     set_acknowledgement,
 )
-from zkdash.alerts.deliveries import Delivery
+from zkdash.alerts.deliveries import Attempt, Delivery
 from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import Incident
@@ -144,6 +145,12 @@ class AlertActions:
         )
         self._on_delivery_created(delivery)
         return delivery
+
+    async def record_accepted_test(self, test: Delivery, attempt: Attempt) -> None:
+        """Add a test to the delivery log that a receiver accepted before it was saved."""
+        delivery = await self._live_store.write(add_accepted_test, test, attempt)
+        self._on_delivery_created(delivery)
+        self._delivery_stats.record_outcome(delivery)
 
     async def send_weekly(self, route: str, at: int, *, title: str, text: str, path: str) -> None:
         """Queue a message about all clusters, unless the route has got one in the calendar week of `at` (UTC ms).

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 SIZE_UNITS = ("KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
+SOMEBODY = "somebody"
+"""Stands for a user who has given no name."""
 
 
 def count(number: int, singular: str, plural: str = "") -> str:

@@ -8,11 +8,12 @@ from typing import NamedTuple
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.words import listed
-from zkdash.config.alerts import NON_RULE_TRIGGERS, AlertConfig
+from zkdash.config.alerts import NON_RULE_TRIGGERS, TRIGGERS, AlertConfig
 
 WORDS_BY_SEVERITY = {Severity.CRITICAL: "critical alerts", Severity.WARNING: "warnings", Severity.INFO: "info alerts"}
 ANY_RULE = ""
 """Stands for the rules that a route doesn't name."""
+_ONLY_LOSSES = ({"LOST"}, {"LOST", "RECOVERED"})
 
 
 class Phrase(NamedTuple):
@@ -25,11 +26,15 @@ class Phrase(NamedTuple):
 
 def describe_route(route: AlertConfig) -> Iterator[Phrase]:
     """Yield, for example, "Gets critical alerts and recoveries for all clusters." in parts."""
-    yield Phrase("Gets ")
-    if notifications := describe_notifications(route):
+    if route.on in _ONLY_LOSSES and not route.severities and not route.weekly:
+        yield from _describe_losses(route)
+    elif notifications := describe_notifications(route):
+        yield Phrase("Gets ")
         yield Phrase(notifications, is_strong=True)
-        yield from _describe_conditions(route)
+        yield from _describe_clusters(route)
+        yield from _describe_delays(route)
     else:
+        yield Phrase("Gets ")
         yield Phrase("only alerts that are escalated to it", is_strong=True)
 
     if route.escalate_to:
@@ -39,16 +44,49 @@ def describe_route(route: AlertConfig) -> Iterator[Phrase]:
     yield Phrase(".")
 
 
-def _describe_conditions(route: AlertConfig) -> Iterator[Phrase]:
+def _describe_losses(route: AlertConfig) -> Iterator[Phrase]:
+    if route.clusters == ("*",):
+        yield Phrase("Notified when ")
+        yield Phrase("any cluster", is_strong=True)
+    else:
+        yield Phrase(f"Notified when a cluster {'tagged' if route.selector.has_tags else 'matching'} ")
+        yield Phrase(", ".join(route.clusters), is_strong=True)
+    yield from _describe_labels(route)
+    yield Phrase(" is LOST", is_strong=True)
+    yield from _describe_delays(route)
+    if route.notifies_resolved:
+        yield Phrase(", and when it's back")
+
+
+def _describe_clusters(route: AlertConfig) -> Iterator[Phrase]:
     yield Phrase(" for clusters tagged " if route.selector.has_tags else " for ")
     yield Phrase("all clusters" if route.clusters == ("*",) else ", ".join(route.clusters), is_strong=True)
+    yield from _describe_labels(route)
+
+
+def _describe_labels(route: AlertConfig) -> Iterator[Phrase]:
     if route.labels:
         yield Phrase(" with the label ")
         yield Phrase(" or ".join(route.labels), is_strong=True)
+
+
+def _describe_delays(route: AlertConfig) -> Iterator[Phrase]:
     if route.for_s:
         yield Phrase(f", once an alert has lasted {format_duration(round(route.for_s * 1000))}")
     if route.hours:
         yield Phrase(", during its active hours")
+
+
+def summarise_notifications(route: AlertConfig) -> str:
+    """Return a few words for a table: those of the receiver's form, if it has a choice for the route."""
+    if not route.severities and not route.weekly:
+        if route.on in _ONLY_LOSSES:
+            return "LOST"
+        if route.on == set(TRIGGERS):
+            return "LOST and anything critical"
+        if route.on == {"*"}:
+            return "everything"
+    return describe_notifications(route) or "only escalations"
 
 
 def describe_notifications(route: AlertConfig) -> str:

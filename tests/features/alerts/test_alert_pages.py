@@ -575,7 +575,7 @@ async def test_page_of_a_delivery_shows_its_notification_as_text(site: Site) -> 
 
     page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")
 
-    assert ">This is a test, sent by Ada. No action is needed.</p>" in page
+    assert ">This is a test from Ada. No action is needed.</p>" in page
 
 
 async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:

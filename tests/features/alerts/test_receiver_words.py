@@ -13,7 +13,7 @@ from tests.support.builders.outages import LOST_AT, outage
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.config.alerts import AlertConfig
-from zkdash.config.route_words import describe_notifications
+from zkdash.config.route_words import describe_notifications, describe_route, summarise_notifications
 from zkdash.features.alerts.delivery_rows import build_row
 
 
@@ -33,6 +33,30 @@ from zkdash.features.alerts.delivery_rows import build_row
 )
 def test_sentence_names_only_what_the_route_gets(on: str, options: dict[str, Any], words: str) -> None:
     assert describe_notifications(AlertConfig("ops", on=frozenset(on.split()), **options)) == words
+
+
+@pytest.mark.parametrize(
+    ("on", "options", "sentence", "summary"),
+    [
+        ("LOST RECOVERED", {}, "Notified when any cluster is LOST, and when it's back.", "LOST"),
+        ("LOST", {"clusters": ("a", "b*")}, "Notified when a cluster matching a, b* is LOST.", "LOST"),
+        ("*", {}, "Gets critical alerts, warnings and recoveries for all clusters.", "everything"),
+        ("*", {"severities": frozenset({"info"})}, "Gets info alerts and recoveries for all clusters.", None),
+        ("none", {}, "Gets only alerts that are escalated to it.", "only escalations"),
+    ],
+)
+def test_route_in_a_sentence_and_in_a_table(on: str, options: dict[str, Any], sentence: str, summary: str) -> None:
+    route = AlertConfig("ops", on=frozenset(on.split()), **options)
+
+    assert "".join(phrase.text for phrase in describe_route(route)) == sentence
+    assert summarise_notifications(route) == (summary or describe_notifications(route))
+
+
+def test_remark_on_the_format_is_harmless_also_as_an_earlier_version_stored_it():
+    remark = "sent as zkdash's own JSON. If it's a chat or pager that doesn't show the test's text, use its own format"
+    row = build_row(replace(delivery(message()), state=DeliveryState.SENT, last_error=remark))
+
+    assert (row.error, row.is_remark_harmless) == ("sent as zkdash's own JSON", True)
 
 
 @pytest.mark.parametrize(("status", "is_rejected"), [(401, True), (200, True), (502, False), (1, False), (None, False)])

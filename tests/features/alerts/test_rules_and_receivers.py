@@ -321,7 +321,7 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
     there.otherwise = status(200)
     await site.platform.alerts.actions.resend(delivery.id, "Ada")
     assert "waiting" not in await wait_for_health("OK")
-    assert "sent as zkdash's own JSON" in Page(await site.text("/alerts/routes/pager")).text
+    assert "Sent as JSON" in Page(await site.text("/alerts/routes/pager")).text
     summary = r"1 of 1 accepted the last notification\s+· 1 untested"
     assert re.search(summary, Page(await site.text("/alerts/receivers")).text)
 

@@ -59,6 +59,13 @@ def is_url_of_pager(url: str) -> bool:
     return can_resolve_incidents(parse_apprise_url(url))
 
 
+@lru_cache(maxsize=1024)
+def name_service_of_url(url: str) -> str:
+    """Return a name such as Slack or Email; "" if Apprise doesn't know the URL."""
+    service = parse_apprise_url(url)
+    return "" if service is None else str(service.service_name).replace("E-Mail", "Email")
+
+
 def parse_apprise_url(url: str) -> Any:
     """Return Apprise's service for a URL; None if there is none."""
     apprise = _import_apprise()

@@ -37,7 +37,7 @@ class NextStep(Enum):
     CHECK_CHANNEL = "Check whether the channel or webhook in its URL still exists", _DELIVERY_HELP
     CHECK_PATH = "Check that its URL is complete and still valid", _DELIVERY_HELP
     SET_ALERTMANAGER_TYPE = "If it's a Prometheus Alertmanager, set type = alertmanager", _ALERTMANAGER_HELP
-    USE_OWN_FORMAT = "If it's a chat or pager that doesn't show the test's text, use its own format", _PASTED_URL_HELP
+    USE_OWN_FORMAT = "Nothing in your chat or pager? Check its URL format", _PASTED_URL_HELP
     CHECK_PASSWORD = "Check the username and password in its URL. Write % as %25, & as %26 and ; as %3B", MAIL_HELP
     ENCODE_CREDENTIALS = "Check the host in its URL, and percent-encode the username and password: @ is %40", MAIL_HELP
     USE_IMPLICIT_TLS = "Port 465 expects TLS from the start: set mode=ssl in its URL", MAIL_HELP
@@ -53,6 +53,8 @@ class NextStep(Enum):
         self.help_path = help_path
 
 
+_FORMER_ADVICE_ON_FORMAT = ". If it's a chat or pager that doesn't show the test's text, use its own format"
+"""Versions up to 1.7 have stored this for USE_OWN_FORMAT."""
 _STEP_BY_STATUS = {
     401: NextStep.CHECK_CREDENTIALS,
     403: NextStep.CHECK_CREDENTIALS,
@@ -68,6 +70,7 @@ def add_next_step(error: str, step: NextStep | None) -> str:
 
 def split_next_step(error: str, status: int | None = None) -> tuple[str, NextStep | None]:
     """Undo `add_next_step`. An error without a step may have one by its HTTP status."""
+    error = error.replace(_FORMER_ADVICE_ON_FORMAT, add_next_step("", NextStep.USE_OWN_FORMAT))
     for step in NextStep:
         if error.endswith(ending := add_next_step("", step)):
             return error.removesuffix(ending), step

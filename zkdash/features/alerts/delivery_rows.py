@@ -39,6 +39,11 @@ class DeliveryRow:
         return first_sentence(self.error)
 
     @property
+    def is_remark_harmless(self) -> bool:
+        """Whether `error` only says in which format it was delivered."""
+        return self.delivery.state is DeliveryState.SENT and self.step is NextStep.USE_OWN_FORMAT
+
+    @property
     def is_rejected(self) -> bool:
         """Whether it's pending because the receiver refused it. Some do that in the body of a 200."""
         status = self.delivery.last_status or 0

@@ -20,7 +20,7 @@ from zkdash.common.words import listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.route_words import describe_route
 from zkdash.features.alerts.delivery_rows import read_delivery_list
-from zkdash.features.alerts.receivers import read_receiver
+from zkdash.features.alerts.receivers import Sources, read_receiver
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -80,6 +80,7 @@ async def show_route(request: web.Request) -> web.Response:
         group_interval_s=get_group_interval_s(route),
         sentence=list(describe_route(route)),
         receiver=receiver,
+        sources=Sources(visible.unfiltered.config),
         where=visible.alerts.describe_receiver(route),
         log=log,
         form=form,
@@ -115,7 +116,7 @@ def require_route(request: web.Request) -> AlertConfig:
     """Return the route in the URL. Raises 404."""
     route = visible_to(request).alerts.route(request.match_info["route"])
     if route is None:
-        raise web.HTTPNotFound(text="Receiver not found. Receivers are [alert:NAME] sections of the configuration.")
+        raise web.HTTPNotFound(text="Receiver not found. It may have been renamed or removed.")
     return route
 
 

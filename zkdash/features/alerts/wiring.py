@@ -14,11 +14,13 @@ from zkdash.features.alerts import (
     incident_lists,
     incidents,
     maintenance,
+    receiver_editor,
     receivers,
     routes,
     rule_list,
     silences,
 )
+from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, AcceptedTests
 from zkdash.features.alerts.routes import PREVIEW_LOCK
 from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES
 from zkdash.status.topics import STATUS_CHANGED
@@ -35,6 +37,7 @@ _LIVE_UPDATES = Live((*_ALERT_TOPICS, VERDICT_CHANGED, STATUS_CHANGED, *STATE_TO
 def setup(app: App) -> None:
     site = app.site
     site.provide(PREVIEW_LOCK, asyncio.Lock())
+    site.provide(ACCEPTED_TESTS, AcceptedTests())
 
     site.add_page("/alerts", incident_lists.show_overview, live=_LIVE_UPDATES, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/alerts/history", incident_lists.show_history, share_link=ShareMode.LIVE_PAGE)
@@ -49,6 +52,10 @@ def setup(app: App) -> None:
     site.add_page("/alerts/rules", rule_list.list_rules, live=_LIVE_UPDATES)
 
     site.add_page("/alerts/receivers", receivers.list_receivers, live=Live((*_ALERT_TOPICS, HEARTBEAT_CHANGED)))
+    site.add_page("/alerts/receivers/new", receiver_editor.show_form, RequiredRole.OPERATOR)
+    site.add_action("/alerts/receivers/new", receiver_editor.submit_form)
+    site.add_page("/alerts/routes/{route}/edit", receiver_editor.show_form, RequiredRole.OPERATOR)
+    site.add_action("/alerts/routes/{route}/edit", receiver_editor.submit_form)
     site.add_page("/alerts/deliveries", deliveries.list_deliveries, live=Live((DELIVERY_CHANGED,)))
     site.add_page("/alerts/deliveries/{id}", deliveries.show_delivery, live=_LIVE_UPDATES)
     site.add_action("/alerts/deliveries/{id}/resend", deliveries.resend)

@@ -16,7 +16,7 @@ from zkdash.alerts.silences import Matchers, Silence
 from zkdash.alerts.wording import COMES_AND_GOES, find_proven_outage
 from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.files import read_toml
-from zkdash.common.words import as_sentence, count, listed
+from zkdash.common.words import SOMEBODY, as_sentence, count, listed
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.catalog import get_impact, incident_types, is_about_data
@@ -30,7 +30,7 @@ TEXTS: Mapping[str, Mapping[str, str]] = read_toml(__file__, "texts.toml")
 OPERATIONS = TEXTS["operations"]
 """ZooKeeper's names for request types, in words."""
 TERM = Markup('<a class="term" href="{}">{}</a>')
-ANONYMOUS_ACTOR = "somebody"
+ANONYMOUS_ACTOR = SOMEBODY
 """The name that is recorded if a user who isn't signed in doesn't enter one."""
 STATE_WORDS = {State.CONNECTED: "connected", State.SUSPENDED: "suspended", State.LOST: "lost"}
 MIN_NOTABLE_LAG = 1000

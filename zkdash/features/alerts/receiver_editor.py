@@ -1,0 +1,131 @@
+"""Add, test, edit and remove a saved receiver: /alerts/receivers/new and /alerts/routes/{route}/edit."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import replace
+
+from aiohttp import web
+
+from zkdash.config.alerts import ALERT_PREFIX, DEFAULT_TYPE, AlertConfig
+from zkdash.config.saving import Edit, Refused
+from zkdash.features.alerts.receiver_form import FIELDS, ReceiverForm, recognise
+from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, ReceiverTest, run_test
+from zkdash.features.alerts.tabs import read_tabs
+from zkdash.store.errors import StoreUnavailable
+from zkdash.web.core import ZKDASH, forms
+from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.permissions import require_person
+from zkdash.web.core.rendering import render
+from zkdash.web.core.saving import require_may_save, save, try_out
+from zkdash.web.core.urls import url_for
+from zkdash.web.core.visibility import visible_to
+
+
+async def show_form(request: web.Request) -> web.Response:
+    """GET"""
+    require_may_save(request)
+    config = request.app[ZKDASH].config
+    name = request.match_info.get("route")
+    if name is None:
+        return await _render(request, ReceiverForm.for_new(config))
+    if ALERT_PREFIX + name not in config.saved.sections:
+        raise web.HTTPNotFound(
+            text="No saved receiver has this name. One from a configuration file can only be changed there."
+        )
+    return await _render(request, await _recognise_url(request, ReceiverForm.for_saved(config, name)))
+
+
+async def submit_form(request: web.Request) -> web.Response:
+    """POST (see FIELDS). `action` is the button that was pressed; "check" only recognises the URL."""
+    require_may_save(request)
+    config = request.app[ZKDASH].config
+    typed = await forms.read_form(request, FIELDS, forms.MAX_FIELDS + len(config.clusters))
+    form = await _recognise_url(request, ReceiverForm(config, typed, request.match_info.get("route", "")))
+
+    try:
+        return await _act(request, form, typed["action"] or "save")
+    except Refused as refusal:
+        form = replace(form, problems=refusal.problems, has_only_warnings=refusal.is_warning)
+        return await _render(request, form, status=400)
+
+
+async def _act(request: web.Request, form: ReceiverForm, action: str) -> web.Response:
+    """Raises Refused."""
+    match action:
+        case "check":
+            return await _render(request, form)
+        case "replace":
+            return await _render(request, replace(form, recognition=None, problems={}))
+        case "copy":
+            return await _render(request, form, lines=form.to_text())
+        case "test" | "run-hook":
+            route = await _try_route(request, form.to_edit())
+            if route.type == DEFAULT_TYPE and action == "test":  # nothing says yet what the webhook does
+                return await _render(request, form, asks_to_run=True)
+            return await _render(request, form, test=await _send_test(request, route))
+        case "save" | "save-anyway":
+            await save(request, form.to_edit(despite_warnings=action == "save-anyway"))
+            await _record_earlier_test(request, form)
+            return forms.redirect(url_for("/alerts/receivers"), "receiver-saved")
+        case "remove" if form.old_name:
+            await save(request, replace(form.to_removal(), despite_warnings=True))  # the form has asked
+            return forms.redirect(url_for("/alerts/receivers"), "receiver-removed")
+    raise forms.InvalidFields({"action": "Unknown action. Use one of the form's buttons."})
+
+
+async def _recognise_url(request: web.Request, form: ReceiverForm) -> ReceiverForm:
+    """Try the URL alone, so that a mistake in another field doesn't hide what it is."""
+    if not form.url_to_check:
+        return form
+    try:
+        route = await _try_route(request, Edit(ALERT_PREFIX + form.suggested_name, {"url": form.url_to_check}))
+    except Refused as refusal:
+        return replace(form, problems={**form.problems, **refusal.problems})
+    return replace(form, recognition=await asyncio.to_thread(recognise, route))
+
+
+async def _try_route(request: web.Request, edit: Edit) -> AlertConfig:
+    """Raises Refused."""
+    trial = await try_out(request, edit)
+    return next(route for route in trial.config.alerts if ALERT_PREFIX + route.name == edit.section)
+
+
+async def _send_test(request: web.Request, route: AlertConfig) -> ReceiverTest:
+    by = forms.determine_actor(request, require_person(request), {}, {})
+    await write_audit_entry(request, "route-test", f"route {route.name} (unsaved)", by=by)
+    test = await run_test(route, by, request.app[ZKDASH].config)
+    request.app[ACCEPTED_TESTS].note(test)
+    return test
+
+
+async def _record_earlier_test(request: web.Request, form: ReceiverForm) -> None:
+    """A receiver that was in use before may have failed since its test."""
+    dashboard = request.app[ZKDASH]
+    route = next((route for route in dashboard.config.alerts if route.name == form.name), None)
+    test = route and request.app[ACCEPTED_TESTS].take(route)
+    if test and test.route.settings not in [each.settings for each in form.config.alerts if each.name == form.old_name]:
+        with contextlib.suppress(StoreUnavailable):  # it's saved, and only counts as untested
+            await dashboard.alerts.actions.record_accepted_test(test.delivery, test.to_attempt())
+
+
+async def _render(
+    request: web.Request,
+    form: ReceiverForm,
+    *,
+    status: int = 200,
+    test: ReceiverTest | None = None,
+    asks_to_run: bool = False,
+    lines: str = "",
+) -> web.Response:
+    return render(
+        request,
+        "alerts/receiver_edit.html",
+        status=status,
+        tabs=await read_tabs(visible_to(request)),
+        form=form,
+        test=test,
+        asks_to_run=asks_to_run,
+        lines=lines,
+    )

@@ -17,7 +17,7 @@ from zkdash.web.core.elements import to_hx_partial
 OpenPage = Callable[..., Page]
 MOVING = ".rail, time[data-as=ago], time[data-as=for]"
 EMPTY = {
-    "/": "Enter the servers of your first cluster",
+    "/": "Add your first cluster",
     "/timeline": "once you add a cluster",
     "/alerts": "how to add one",
     "/compare": "Add a cluster to compare",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from aiohttp import web
 
@@ -66,16 +66,11 @@ async def show_new_cluster(request: web.Request) -> web.Response:
 async def show_settings(request: web.Request) -> web.Response:
     """GET /clusters/{name}/settings"""
     cluster = require_cluster(request)
-    viewer = get_permissions_key(request)
-    if not viewer.may_configure or not viewer.sees_whole(cluster.name):
-        raise web.HTTPForbidden(
-            text="Only admins of all clusters can see a cluster's settings. Without sign-in, "
-            "this is only allowed if zkdash listens on localhost."
-        )
+    require_trusted_user(request)
     check_for_unknown_parameters(request)
 
     dashboard = request.app[ZKDASH]
-    if not _is_saved_and_in_use(dashboard.config, cluster.name) or not viewer.may_save:
+    if not _is_saved_and_in_use(dashboard.config, cluster.name) or not get_permissions_key(request).may_save:
         return _render_read_only(request, cluster.config)
 
     ensemble = dashboard.ensemble.latest(cluster.name)
@@ -95,6 +90,9 @@ def _fill_from_saved(config: Config, name: str) -> ClusterForm:
 
 def _render_read_only(request: web.Request, cluster: ClusterConfig) -> web.Response:
     config = request.app[ZKDASH].config
+    if not get_permissions_key(request).sees_whole(cluster.name):
+        cluster = replace(cluster, record=())  # it may name denied znodes
+
     place = config.origin.places.get(cluster.section) if config.origin else None
     if _is_saved_and_in_use(config, cluster.name):
         origin = "browser"
@@ -155,7 +153,7 @@ def require_trusted_user(request: web.Request) -> None:
     is_signed_in = person.via != "none"
     if not is_signed_in and not all(values.is_loopback(host) for host, _ in listen_addresses):
         raise web.HTTPForbidden(
-            text="Without sign-in, connection tests are only allowed if zkdash listens on localhost."
+            text="Without sign-in, connection tests and settings are only allowed if zkdash listens on localhost."
         )
     if is_signed_in and not person.is_admin:
-        raise web.HTTPForbidden(text="Only admins of all clusters can add a cluster.")
+        raise web.HTTPForbidden(text="Only admins of all clusters can add a cluster, or open its settings.")

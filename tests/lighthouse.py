@@ -63,6 +63,7 @@ PAGES = (
     "/alerts/incidents/1",
     "/alerts/rules",
     "/alerts/receivers",
+    "EMPTY/alerts/receivers/new",
     "/alerts/deliveries",
     "/alerts/deliveries/DELIVERY",
     "/alerts/silences",

@@ -6,6 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.support.browser.axe import violations
+from tests.support.browser.overflow import spills
 from tests.support.fakes.webhook import HookSink
 from tests.support.network.http import OUR_FORM, request
 
@@ -55,6 +56,7 @@ def test_form_follows_its_url_and_keeps_what_is_typed(zkdash, page, sink):
     expect(result).to_contain_text("The webhook accepted the test.")
     page.get_by_role("button", name="Copy as configuration").click()
     expect(page.locator("#receiver-lines pre")).to_have_text("[alert:ops] url = URL")
+    assert [spills(page, width) for width in (320, 1280)] == [[], []]
     name.press("Enter")
     expect(page.locator("#route-ops")).to_contain_text("Test,")
 

@@ -129,5 +129,6 @@ def test_without_saving_the_lines_to_copy_stay_and_nothing_is_sent(zkdash, old):
     dash = zkdash().start()
 
     assert re.search(r"\[alert:team\].*save_in_browser", dash.get("/alerts/receivers").text, re.DOTALL)
+    assert dash.get(NEW).headers["location"] == "/alerts/receivers"
     assert [submit(dash, NEW, action, url=old.url).status for action in ("check", "run-hook", "save")] == [403] * 3
     assert old.hits == []

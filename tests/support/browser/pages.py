@@ -60,6 +60,7 @@ PLAIN_PAGES = {
     "note": "/notes/public/1",
     "alert rules": "/alerts/rules",
     "receivers": "/alerts/receivers",
+    "new receiver": "/alerts/receivers/new",
     "deliveries": "/alerts/deliveries",
     "delivery": "/alerts/deliveries/DELIVERY",
     "silences": "/alerts/silences",

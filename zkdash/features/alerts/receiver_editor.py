@@ -12,6 +12,7 @@ from zkdash.config.alerts import ALERT_PREFIX, DEFAULT_TYPE, AlertConfig
 from zkdash.config.saving import Edit, Refused
 from zkdash.features.alerts.receiver_form import FIELDS, ReceiverForm, recognise
 from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, ReceiverTest, run_test
+from zkdash.features.alerts.routes import require_route
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import ZKDASH, forms
@@ -19,15 +20,16 @@ from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.rendering import render
 from zkdash.web.core.saving import require_may_save, save, try_out
-from zkdash.web.core.urls import url_for
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.urls import url_for, url_for_route
+from zkdash.web.core.visibility import get_permissions_key, visible_to
 
 
 async def show_form(request: web.Request) -> web.Response:
-    """GET"""
-    require_may_save(request)
+    """GET. Those who may not save get the receiver's page, or the list, which says how to add one."""
     config = request.app[ZKDASH].config
     name = request.match_info.get("route")
+    if not get_permissions_key(request).may_save:
+        raise web.HTTPSeeOther(url_for_route(require_route(request).name) if name else url_for("/alerts/receivers"))
     if name is None:
         return await _render(request, ReceiverForm.for_new(config))
     if ALERT_PREFIX + name not in config.saved.sections:
@@ -39,6 +41,8 @@ async def show_form(request: web.Request) -> web.Response:
 
 async def submit_form(request: web.Request) -> web.Response:
     """POST (see FIELDS). `action` is the button that was pressed; "check" only recognises the URL."""
+    if "route" in request.match_info and not get_permissions_key(request).may_save:
+        require_route(request)  # a hidden one looks like a missing one
     require_may_save(request)
     config = request.app[ZKDASH].config
     typed = await forms.read_form(request, FIELDS, forms.MAX_FIELDS + len(config.clusters))

@@ -1,8 +1,7 @@
-"""The sample configuration works after each step, and is the same in the manual and on the overview."""
+"""The sample configuration works after each step, and is the same in the manual."""
 
 from __future__ import annotations
 
-import html
 import io
 import re
 import shlex
@@ -13,7 +12,6 @@ import pytest
 from argon2 import PasswordHasher
 
 from tests.support.builders.config import Configured, load_here
-from tests.support.website.site import running_site
 from zkdash.cli.program import main
 
 ROOT = Path(__file__).parents[2]
@@ -71,34 +69,11 @@ def test_third_step_lets_a_colleague_look(tmp_path: Path, monkeypatch: pytest.Mo
     assert follow(tmp_path, every_option + SAMPLE, commands, monkeypatch) == {"ada": "admin", "bob": "viewer"}
 
 
-@pytest.mark.parametrize("step", [CLUSTER, ALERT], ids=["cluster", "alert"])
-def test_manual_has_the_same_steps(step: str) -> None:
-    assert f"```ini\n{step}\n```" in read_page(ROOT / "docs/get-started.md")
-
-
-def test_readme_has_a_hook_on_lost(configured: Configured) -> None:
-    (lines,) = re.findall(r"```ini\n(.*?)```", read_page(ROOT / "README.md"), re.DOTALL)
-    config = configured(lines)
-    assert lines.startswith(CLUSTER)
-    assert [(alert.type, "LOST" in alert.on) for alert in config.alerts] == [("webhook", True)]
-    assert config.warnings == ()
+def test_manual_has_the_same_steps() -> None:
+    assert f"```ini\n{CLUSTER}\n\n{ALERT}\n```" in read_page(ROOT / "docs/get-started.md")
 
 
 @pytest.mark.parametrize("text", [f"```ini\n{COLLEAGUE}\n```", CERTIFICATE_COMMAND], ids=["lines", "certificate"])
 def test_only_the_reference_has_the_steps_for_sign_in(text: str) -> None:
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
     assert [page for page in pages if text in read_page(page)] == [ROOT / "docs/reference/sign-in.md"]
-
-
-@pytest.mark.slow
-async def test_overview_has_the_same_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with running_site(tmp_path, "prod") as site:
-        page = html.unescape(await site.text("/"))
-    assert f"<code>{ALERT}</code>" in page
-    assert f"<code>{COLLEAGUE}</code>" in page
-    assert 'href="/help/access#users-in-a-file">create a certificate' in page
-
-    commands = re.findall(r"<code>(zkdash user add .*?)</code>", page)
-    folder = tmp_path / "followed"
-    folder.mkdir()
-    assert follow(folder, f"{ALERT}\n{COLLEAGUE}", commands, monkeypatch) == {"ada": "admin"}

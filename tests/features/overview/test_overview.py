@@ -477,6 +477,7 @@ async def test_first_day_shows_next_steps(site: Site) -> None:
     page = await site.text("/")
     assert "Getting started" in page
     assert "No receivers configured." in page
+    assert "<code>zkdash setup YOUR_NAME</code>" in page
 
     await site.text("/?start=hide")
     assert "Getting started" not in await site.text("/")
@@ -488,7 +489,7 @@ async def test_only_admins_are_offered_to_add_a_cluster(tmp_path: Path) -> None:
             headers = {"X-Forwarded-User": user, "X-Forwarded-Groups": groups}
             page = await site.text("/", headers=headers)
             assert "Getting started" in page
-            assert ("Add another cluster" in page) is may_add
+            assert ("Add a cluster" in page) is may_add
             await site.text("/add-cluster", 200 if may_add else 403, headers=headers)
             await site.text("/clusters/a/settings", 200 if may_add else 403, headers=headers)
             assert ("Cluster settings…" in await site.text("/clusters/a", headers=headers)) is may_add
@@ -508,7 +509,7 @@ async def test_visitors_are_only_offered_to_add_a_cluster_if_they_can(
     async with running_site(tmp_path, "a", "b", web=web) as site:
         page = await site.text("/")
         assert "Getting started" in page
-        assert ("Add another cluster" in page) is may_add
+        assert ("Add a cluster" in page) is may_add
         await site.text("/add-cluster", 200 if may_add else 403)
         await site.text("/clusters/a/settings", 200 if may_add else 403)
 

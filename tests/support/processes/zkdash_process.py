@@ -83,7 +83,7 @@ class ZkDashProcess:
     def launch(self, **environment: str) -> Self:
         """Start the process and return immediately."""
         own = self.environment | environment
-        arguments = ["-c", str(self.config_file), *self.clusters]
+        arguments = ["-c", str(self.config_file), *self.clusters] if self.config_file.exists() else [*self.clusters]
         usual = {"PYTHONFAULTHANDLER": "1", "PYTHONPATH": f"{SITE}:{REPO}"} | PATIENT
         whole = python_environment(**usual | own)
         with self.log_file.open("ab") as log:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import io
+import subprocess
+import sys
 
-from argon2 import PasswordHasher
 from playwright.sync_api import expect
 
 from tests.support.fakes.webhook import HookSink
-from zkdash.cli.program import main
-from zkdash.demo import free_port
+from zkdash.demo import free_port, python_environment
 
 
 def add_cluster(page, address):
@@ -26,6 +25,7 @@ def add_receiver(page, url):
     page.get_by_role("link", name="Add a receiver").click()
     page.get_by_label("URL", exact=True).fill(url)
     page.get_by_role("button", name="Send test").click()
+    page.get_by_role("button", name="Run hook").click()
     expect(page.locator("#receiver-result")).to_contain_text("The webhook accepted the test.")
     page.get_by_role("button", name="Save receiver").click()
     expect(page.get_by_role("link", name="Add receiver")).to_be_visible()
@@ -40,7 +40,7 @@ def create_team_view(page):
     return dialog.locator("#link").input_value()
 
 
-def test_new_user_gets_a_hook_on_lost_and_lets_a_colleague_look(own_server, zkdash, open_page, tmp_path, monkeypatch):
+def test_new_user_gets_a_hook_on_lost_and_lets_a_colleague_look(own_server, zkdash, open_page, tmp_path):
     port = free_port()
     url = f"https://127.0.0.1:{port}"
     environment = {"HOME": str(tmp_path / "home"), "STATE_DIRECTORY": "", "XDG_STATE_HOME": ""}
@@ -58,11 +58,8 @@ def test_new_user_gets_a_hook_on_lost_and_lets_a_colleague_look(own_server, zkda
         link = create_team_view(page).replace(dash.url(""), url)
         page.goto(dash.url("/healthz"))
 
-        for name, value in environment.items():
-            monkeypatch.setenv(name, value)
-        monkeypatch.setattr("zkdash.access.passwords.HASHER", PasswordHasher(time_cost=1, memory_cost=8, parallelism=1))
-        monkeypatch.setattr("sys.stdin", io.StringIO("correct horse\n"))
-        assert main(["setup", "ada", "--url", url]) == 0
+        setup = [sys.executable, "-m", "zkdash", "setup", "ada", "--url", url]
+        subprocess.run(setup, input=b"correct horse\n", env=python_environment(**environment), check=True)
         dash.kill9()
         dash.start()
 

@@ -119,7 +119,7 @@ def test_with_no_the_file_is_not_read_and_with_postgresql_it_still_is(filled):
 
 @pytest.mark.parametrize("password", ["$SECRET", "${web:listen}", "a$$b", "a # b", "[web]", "a = b", "pässwörd"])
 def test_password_is_literal_also_after_a_restart(home, password):
-    home.save(Edit("zookeeper:prod", {"servers": "zk", "auth": f"ada:{password}"}, despite_warnings=True))
+    home.add("zookeeper:prod", servers="zk", auth=f"ada:{password}")
     assert home.config.clusters[0].auth == home.start().clusters[0].auth == (("digest", f"ada:{password}"),)
 
 

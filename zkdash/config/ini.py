@@ -234,7 +234,10 @@ def add_section(
     for key, text in settings.items():
         if forms.get(key) in _FORMS_OF_RAW_LISTS:
             document.raw_lists[section, key] = text
+        warning_count = len(document.warnings)
         _clean_option(document, section, key, forms)
+        if forms.get(key) is Form.EXACT:  # in a form's field, quotes and # can only be part of the secret
+            del document.warnings[warning_count:]
 
 
 def _list_options(document: Document) -> Iterator[tuple[str, str]]:

@@ -122,7 +122,10 @@ def _read_sections(path: Path) -> tuple[Sections, str]:
     if written_format and int(written_format[1]) > FORMAT:
         return sections, "a newer zkdash wrote this file: upgrade zkdash to change it"
     if errors:
-        return sections, f"line {errors[0].place.line} is invalid: correct it, and reload the configuration"
+        return (
+            sections,
+            f"line {errors[0].place.line} is neither a [section] nor a new option of one: correct it, and reload",
+        )
     return sections, ""
 
 

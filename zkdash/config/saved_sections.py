@@ -159,7 +159,7 @@ def find_invalid_edit(saved: Saved, previous: Sections | None) -> str:
     """Return what is wrong with a section that somebody has changed in the file since the last load; or ""."""
     for section, reason in saved.unused.items():
         if previous and section not in saved.taken and previous.get(section) != saved.sections[section]:
-            return f"[{redact(section)}] is invalid, so zkdash keeps the previous content: {reason}"
+            return f"[{redact(section)}] has an error, so zkdash keeps the previous content: {reason}"
     return ""
 
 

@@ -134,7 +134,7 @@ def _describe_damage(path: Path) -> Iterator[str]:
     if written_format and int(written_format[1]) > FORMAT:
         yield "a newer zkdash wrote this file: start that version"
     elif errors:
-        yield f"line {errors[0].place.line} is invalid. {_HOW_TO_REPAIR}"
+        yield f"line {errors[0].place.line} is neither a [section] nor a new option of one. {_HOW_TO_REPAIR}"
     elif values.words(sections.get("access", {}).get("sign_in", ""))[:1] != ["basic"]:
         yield f"[access] sign_in = basic is missing, and zkdash won't let everybody in. {_HOW_TO_REPAIR}"
     else:

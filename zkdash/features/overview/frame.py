@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
 from zkdash.common.words import first_sentence
+from zkdash.config.saved import KEYS_BY_KIND
 from zkdash.features.overview.cards import Card, Cards, count_cards
 from zkdash.features.overview.counts import summarize_counts
 from zkdash.features.overview.failures import Failure
@@ -206,6 +207,12 @@ def _list_certificate_warnings(dashboard: Dashboard, viewer: Permissions) -> lis
     return sorted(config.origin.named_files.certificate_warnings)
 
 
+def _list_unused_kinds(dashboard: Dashboard) -> list[str]:
+    """Return the kinds of saved sections of which a form can correct one."""
+    unused = dashboard.config.saved.problems
+    return [kind for kind in KEYS_BY_KIND if any(section.startswith(f"{kind}:") for section in unused)]
+
+
 def _list_recently_reused_names(dashboard: Dashboard) -> list[str]:
     return sorted({each.former_name for each in dashboard.retired_histories if each.is_recent and each.line_to_restore})
 
@@ -222,6 +229,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "edit": dashboard.config_edits.pending if viewer.may_configure else None,
         "sign_in_is_due": dashboard.config_edits.is_restart_due_for_sign_in and may_monitor,
         "may_reload": viewer.may_configure and not dashboard.needs_restart,
+        "unused_kinds": _list_unused_kinds(dashboard) if viewer.may_save else (),
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "certificates": _list_certificate_warnings(dashboard, viewer),

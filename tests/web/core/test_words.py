@@ -19,7 +19,7 @@ from zkdash.web.core.words import render_glossary_link
 
 TEMPLATES = find_assets_root() / "templates"
 PACKAGE = find_assets_root() / "zkdash"
-NAMES = {"AdminServer", "AdminServers", "Markdown", "Atom", "Ctrl", "Earlier", "Later"}
+NAMES = {"AdminServer", "AdminServers", "Markdown", "Atom", "Discord", "Telegram", "Ctrl", "Earlier", "Later"}
 """Proper names, and labels that follow an arrow."""
 EMPTY = re.compile(
     r"\b(please|oops|sorry|whoops|successful(ly)?|illegal|an error (has )?occurred"

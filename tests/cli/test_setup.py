@@ -105,7 +105,7 @@ def machine(tmp_path, monkeypatch, capsys) -> Machine:
     monkeypatch.setattr(setup_address, "_resolve", lambda host: list(filter(None, [ADDRESS_BY_HOST.get(host)])))
     monkeypatch.setattr("socket.getfqdn", lambda: "laptop")
     monkeypatch.setattr("socket.gethostname", lambda: "laptop")
-    monkeypatch.setattr(setup_address, "_ROUTING_TABLE", tmp_path / "routes")
+    monkeypatch.setattr("zkdash.common.system.ROUTING_TABLE", tmp_path / "routes")
     return Machine(tmp_path, monkeypatch, capsys)
 
 
@@ -310,7 +310,7 @@ def test_links_change_hands_at_the_next_start(machine, conf, arguments, is_taken
         ("(?s).*", "", "sign_in = basic is missing"),
         ("= basic", "= none", "sign_in = basic is missing"),
         ("users_file.*", "", "users_file is missing"),
-        (r"\[web\]", "[web", "line 5 is invalid"),
+        (r"\[web\]", "[web", "line 5 is neither"),
         ("Format 1", "Format 2", "a newer zkdash"),
         (r"\Z", "[alert:x]\ncommand = true\n", "only for sign-in"),
         (r"\Z", "[general]\ninclude = other.conf\n", "only for sign-in"),

@@ -5,10 +5,10 @@ from __future__ import annotations
 import argparse
 import re
 import socket
-from pathlib import Path
 from urllib.parse import urlsplit
 
 from zkdash.common import StartError
+from zkdash.common.system import list_ipv4_addresses
 from zkdash.common.words import listed
 from zkdash.config import values
 from zkdash.config.sign_in_file import format_https_addresses
@@ -16,7 +16,6 @@ from zkdash.config.web import WebConfig
 from zkdash.zookeeper.addresses import server_name
 
 HTTPS_PORT = 443
-_ROUTING_TABLE = Path("/proc/net/fib_trie")
 _ALL_IPV4, _ALL_IPV6 = "0.0.0.0", "::"  # noqa: S104 - letting other machines in is the purpose
 _URL = re.compile(r"https://(?:[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*|\[[0-9a-f:.]+\])(?::[1-9][0-9]{0,4})?")
 
@@ -68,12 +67,8 @@ def choose_url(web: WebConfig, *, is_image: bool) -> str:
 
 
 def _list_own_addresses() -> list[str]:
-    """Return this machine's IPv4 addresses for others; none except on Linux. Its name often resolves to 127.0.1.1."""
-    try:
-        table = _ROUTING_TABLE.read_text(encoding="ascii")
-    except OSError:
-        return []
-    addresses = dict.fromkeys(re.findall(r"([\d.]+)\n\s+/32 host LOCAL", table))
+    """Return this machine's IPv4 addresses for others. Its name often resolves to 127.0.1.1."""
+    addresses = list_ipv4_addresses()
     return [address for address in addresses if _is_for_others(address) and not address.startswith("169.254.")]
 
 

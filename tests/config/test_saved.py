@@ -139,6 +139,8 @@ def test_password_is_literal_also_after_a_restart(home, password):
         ("zookeeper:prod", {"servers": "zk"}, "name"),
         ("zookeeper:a", {"servers": "zk", "label": "a\u2028[web]"}, "label"),
         ("zookeeper:a", {"servers": "# none"}, "servers"),
+        ("zookeeper:a", {"servers": "zookeeper.connect=zk/kafka\nzookeeper.connection.timeout.ms=6000"}, "servers"),
+        ("zookeeper:a", {"servers": "connect: zk/kafka\ntimeout: 6000"}, "servers"),
         ("zookeeper:a", {"label": "a"}, "servers"),
         ("zookeeper:a", {"servers": "zk", "sasl": "kerberos"}, "sasl"),
         ("zookeeper:a", {"servers": "zk", "admin": "http://elsewhere/commands"}, "admin"),
@@ -170,6 +172,13 @@ def test_saved_cluster_inherits_no_credentials_and_displaces_no_cluster(home):
     assert (unnamed.name, bool(unnamed.auth)) == ("zookeeper", True)
     assert (typed.auth, typed.sasl, typed.tls, typed.observer) == ((), None, None, None)
     assert (typed.path, typed.record, typed.admin, typed.probe_every_s) == ("/", (), (), 5)
+
+
+@pytest.mark.parametrize(
+    "pasted", ["zk1:2181,\nzk2:2181", "zk1\nzk2", "zookeeper:\n  hosts: ['zk1', 'zk2']", "hosts:\n  - zk1\n  - zk2"]
+)
+def test_one_setting_may_have_several_lines(home, pasted):
+    assert home.add("zookeeper:a", servers=pasted).clusters[0].servers == (("zk1", 2181), ("zk2", 2181))
 
 
 def test_only_the_servers_of_a_pasted_setting_are_stored(home):

@@ -61,6 +61,14 @@ def test_cluster_with_credentials_is_added_renamed_and_removed(zkdash, tree: Tre
     assert post(dash, "/remove-cluster", saved="orders", stamp=form["stamp"]).status == 409
     assert post(dash, "/remove-cluster", saved="orders", stamp=read_stamp(settings)).status == 303
     assert dash.api("/clusters")["clusters"] == []
+
+    form = {"servers": servers, "name": "again", "do": "save-untested"}
+    post(dash, **form)
+    dash.wait_for(lambda: "the settings of again" in dash.get("/").text, 0, "the question about a rename")
+    form |= {"saved": "again", "stamp": read_stamp(dash.get("/clusters/again/settings"))}
+    assert post(dash, **form, former_name="orders").status == 303
+    dash.wait_for(lambda: "Was a cluster renamed?" not in dash.get("/").text, 0, "the question to go")
+    assert 'value="orders"' in dash.get("/clusters/again/settings").text
     tree.client.delete(f"{tree.root}/secret")
 
 

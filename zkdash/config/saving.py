@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import os
+import re
 import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -30,6 +31,7 @@ from zkdash.config.saved import (
 from zkdash.config.text_files import MAX_FILE_BYTES
 
 _PLACEHOLDERS = {"auth": "USER:PASSWORD", "sasl": "USER:PASSWORD", "url": "URL", "secret": "SECRET"}
+_FURTHER_SETTING = re.compile(r"\n\s*[\w.-]+\s*=")
 _STAMP_KEY = secrets.token_bytes(16)
 
 
@@ -37,8 +39,8 @@ _STAMP_KEY = secrets.token_bytes(16)
 class Edit:
     """A new `section`, or a change of `old_section`, which had `stamp` when its form was opened.
 
-    If `settings` is None, the section is removed. Secrets and former_name keep their values if they are left out;
-    an empty value removes any option.
+    If `settings` is None, the section is removed. Secrets keep their values if they are left out; an
+    empty value removes any option.
     """
 
     section: str
@@ -194,21 +196,23 @@ def _check_name_is_free(running: Config, section: str, old_section: str) -> None
 
 
 def _complete_settings(typed: Settings, old: Settings) -> Settings:
-    """Return the typed settings with the stored ones that the form doesn't show. Raises Refused."""
+    """Return the typed settings with the stored secrets that they leave out. Raises Refused."""
     settings = {key: value.strip() for key, value in typed.items()}
     if settings.get("servers"):
         settings |= _read_pasted_servers(settings["servers"])
 
-    kept = {key: old[key] for key in (*SECRET_KEYS, "former_name") if key in old and key not in typed}
+    kept = {key: old[key] for key in SECRET_KEYS if key in old and key not in typed}
     settings |= kept
-    if kept.keys() & SECRET_KEYS and not _has_same_address(settings, old):
+    if kept and not _has_same_address(settings, old):
         again = "the address has changed, so enter this again, or remove it"
-        raise Refused({key: again for key in kept if key in SECRET_KEYS})
+        raise Refused(dict.fromkeys(kept, again))
     return {key: value for key, value in settings.items() if value}
 
 
 def _read_pasted_servers(text: str) -> dict[str, str]:
     """Keep only the servers and their path. Another program's setting may have several lines, and a password."""
+    if "<host" not in text and _FURTHER_SETTING.search(text):
+        raise Refused({"servers": "these are several settings: paste only the one with the servers"})
     try:
         connection = parse_connection_string(clean_value(text, Form.SERVERS)[0])
         values.servers(connection.servers)

@@ -36,8 +36,9 @@ LABEL_BY_FIELD = {
     "tags": "Tags",
     "admin": "AdminServer",
     "record": "Record changes",
+    "former_name": "Former names",
 }
-FIELD_BY_OPTION = {"auth": "password", "sasl": "password", "path": "servers", "former_name": "name"}
+FIELD_BY_OPTION = {"auth": "password", "sasl": "password", "path": "servers"}
 
 
 async def submit_form(request: web.Request) -> web.Response:
@@ -65,6 +66,8 @@ def _read_fields(body: Mapping[str, str]) -> tuple[ClusterForm, Problems]:
     problems: dict[str, str] = {}
     typed = {name: read_text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
     typed["password"] = body["password"]  # with all of its spaces
+    if typed["servers"]:
+        typed["servers"] = body["servers"].strip().replace("\r\n", "\n")  # its lines may be several settings
     if path := read_text_field(body, "path", MAX_FIELD_LENGTH, problems).strip("/"):  # a field until 1.8
         typed["servers"] += f"/{path}"
     return ClusterForm(**typed), _to_fields(problems)
@@ -136,7 +139,7 @@ def _to_fields(problems: Problems) -> Problems:
 
 
 def _to_sentence(message: str) -> str:
-    return f"{as_sentence(message).rstrip('.')}."
+    return as_sentence(message) + ("" if message.endswith(".") else ".")
 
 
 async def remove_cluster(request: web.Request) -> web.Response:

@@ -207,6 +207,10 @@ def _list_certificate_warnings(dashboard: Dashboard, viewer: Permissions) -> lis
     return sorted(config.origin.named_files.certificate_warnings)
 
 
+def _list_saved_clusters(dashboard: Dashboard) -> list[str]:
+    return [cluster.name for cluster in dashboard.config.clusters if cluster.is_saved]
+
+
 def _list_unused_kinds(dashboard: Dashboard) -> list[str]:
     """Return the kinds of saved sections of which a form can correct one."""
     unused = dashboard.config.saved.problems
@@ -230,6 +234,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "sign_in_is_due": dashboard.config_edits.is_restart_due_for_sign_in and may_monitor,
         "may_reload": viewer.may_configure and not dashboard.needs_restart,
         "unused_kinds": _list_unused_kinds(dashboard) if viewer.may_save else (),
+        "saved_clusters": _list_saved_clusters(dashboard) if viewer.may_save else (),
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "certificates": _list_certificate_warnings(dashboard, viewer),

@@ -44,6 +44,7 @@ class ClusterForm:
     tags: str = ""
     admin: str = ""
     record: str = ""
+    former_name: str = ""
     saved: str = ""
     stamp: str = ""
 
@@ -86,6 +87,7 @@ def fill_from_settings(name: str, settings: Settings, stamp: str) -> ClusterForm
         tags=settings.get("tags", ""),
         admin=_shorten_admin_url(settings.get("admin", "")),
         record=settings.get("record", ""),
+        former_name=settings.get("former_name", ""),
         saved=name,
         stamp=stamp,
     )
@@ -146,6 +148,7 @@ def to_settings(form: ClusterForm, stored: Settings) -> Settings:
         "tags": form.tags,
         "admin": _to_admin_setting(form.admin),
         "record": form.record,
+        "former_name": form.former_name,
     }
 
 

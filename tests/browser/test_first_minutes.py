@@ -65,12 +65,11 @@ def test_new_user_gets_a_hook_on_lost_and_lets_a_colleague_look(own_server, zkda
 
         colleague = open_page(own=True, ignore_https_errors=True)
         colleague.goto(link)
-        cluster = colleague.locator("#cluster-prod")
-        expect(cluster).to_have_attribute("data-state", "CONNECTED")
+        expect(colleague.get_by_role("link", name="Clusters 1 healthy")).to_be_visible()
         assert sink.types("prod") == []
 
         own_server.kill()
-        expect(cluster).to_have_attribute("data-state", "LOST")
+        expect(colleague.get_by_role("heading", name="Down for")).to_be_visible()
         dash.wait_for(lambda: "cluster.lost" in sink.types("prod"), 0, "the hook")
         assert sink.hits[-1].json()["data"]["url"].startswith(url)
 

@@ -417,3 +417,12 @@ async def test_share_names_the_command_where_it_works(tmp_path, web, names_comma
         page = await site.text("/shares/new?of=/timeline")
     assert "enable sign-in" in page
     assert ("<code>zkdash setup YOUR_NAME</code>" in page) is names_command
+
+
+def test_mistyped_password_is_asked_for_again(monkeypatch, capsys):
+    typed = iter(["correct horse", "correct hose", "short", "short", "correct horse", "correct horse"])
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("getpass.getpass", lambda _prompt: next(typed))
+    monkeypatch.setattr("zkdash.access.passwords.hash_password", str.upper)
+    assert setup.read_password_hash() == "CORRECT HORSE"
+    assert capsys.readouterr().err.count("Try again.") == 2

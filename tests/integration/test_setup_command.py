@@ -27,10 +27,10 @@ def test_one_command_and_a_restart_let_a_colleague_in(zkdash, monkeypatch):
     links = [share(port, **team_form("prod")), share(port, "/timeline", kind="fixed")]
 
     assert main(["setup", "ada", "--url", url, "-c", str(dash.config_file)]) == 0
-    assert main(["user", "add", "bob", "-c", str(dash.config_file)]) == 0
     dash.sighup()
     dash.wait_for(lambda: "Configuration reloaded" in dash.log, 0, "the reload")
     dash.wait_for(lambda: "Restart zkdash to turn on sign-in" in dash.get("/").text, 0, "the banner")
+    assert "Sign-in is off" not in dash.get("/").text
     links.append(share(port, "/timeline"))
     assert [dash.get(link).status for link in links] == [303, 200, 200]  # a team view leads to its overview
 
@@ -43,6 +43,7 @@ def test_one_command_and_a_restart_let_a_colleague_in(zkdash, monkeypatch):
         assert reader.follow(reader.get(link)).status == 200
     assert HttpsClient(url, certificate).get("/api/v1/clusters").status == 401
 
+    assert main(["user", "add", "bob", "-c", str(dash.config_file)]) == 0
     for user, audit_status in (("bob", 403), ("ada", 200)):
         person = HttpsClient(url, certificate)
         assert person.post("/sign-in", {"user": user, "password": PASSWORD, "next": ""}).status == 303

@@ -94,6 +94,7 @@ async def sign_in_with_password(
 
     Raises RetryLater after too many failures, and TooManySignIns.
     """
+    await access.reload_users()  # zkdash user add may have run a moment ago
     name = access.config.normalize(name)
     address = request.remote or ""
     if (wait_s := access.throttle.wait_s(name, address)) > 0:
@@ -695,7 +696,7 @@ class AccessService(Service):
     async def _reload_users_regularly(self) -> None:
         while True:
             await asyncio.sleep(CLEAN_UP_INTERVAL_S)
-            await self._reload_users()
+            await self.reload_users()
 
     async def _synchronize_regularly(self) -> None:
         while True:
@@ -704,10 +705,10 @@ class AccessService(Service):
 
     async def reload_and_clean_up(self) -> None:
         """Reload the users file if it changed, remove ended sessions, and save when the others were last used."""
-        await self._reload_users()
+        await self.reload_users()
         await self._synchronize_with_store()
 
-    async def _reload_users(self) -> None:
+    async def reload_users(self) -> None:
         previous_error = self.users.trouble
         if await self.users.reload_if_changed():
             config = self.config.with_users(self.users.all)

@@ -22,6 +22,7 @@ HELP_BY_ACTION = {
     "remove": "remove a user, their sessions, tokens and share links",
     "list": "list all users",
 }
+_PASSWORD_RETRIES = 2
 
 
 def parser() -> Parser:
@@ -143,6 +144,16 @@ def read_password_hash(default: str = "") -> str:
 
     If there is a `default`, an empty password stands for it.
     """
+    if sys.stdin.isatty():
+        for _ in range(_PASSWORD_RETRIES):
+            try:
+                return _read_password_hash_once(default)
+            except StartError as error:
+                sys.stderr.write(f"zkdash: {error}. Try again.\n")
+    return _read_password_hash_once(default)
+
+
+def _read_password_hash_once(default: str) -> str:
     from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, hash_password
 
     if sys.stdin.isatty():

@@ -327,6 +327,7 @@ def _build_template_variables(
         "shows_getting_started": shows_getting_started,
         "alert_routes": config.alerts,
         "requires_sign_in": config.access.sign_in != "none",
+        "is_restart_due": request.app[ZKDASH].config_edits.is_restart_due_for_sign_in,
         "state_filter": state_filter,
     }
 

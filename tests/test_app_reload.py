@@ -52,6 +52,7 @@ class Reloading:
         for name in ("_on_hup", "_reload_while_requested", "_reload_config", "_apply", "_report_reload_trouble"):
             setattr(self.app, name, partial(getattr(ZkDashApplication, name), self.app))
         self.app._reload_and_wait = partial(ZkDashApplication._reload_and_wait, self.app)
+        self.app._change_config = partial(ZkDashApplication._change_config, self.app)
         self.app._describe_needed_restart = partial(ZkDashApplication._describe_needed_restart, self.app)
 
     def _read(self) -> Config:

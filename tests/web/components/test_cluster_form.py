@@ -15,6 +15,7 @@ STORED = {
     "tags": "env=prod",
     "admin": "http://{host}:9090/commands",
     "record": "/config",
+    "former_name": "shop",
 }
 FORM = fill_from_settings("orders", STORED, stamp="1")
 

@@ -52,6 +52,20 @@ async def test_problem_that_can_no_longer_be_read_does_not_resolve(desk: Applica
     assert (desk.status.phase, desk.firing) == (Phase.OK, set())
 
 
+async def test_huge_list_resolves_nothing_and_is_not_counted_as_empty(desk: ApplicationDesk) -> None:
+    desk.plant(tree("kafka"))
+    take_offline(desk, "test")
+    await desk.watch(A_WHILE)
+    assert not desk.status.summary.startswith("in what was read")
+
+    desk.huge = "/kafka/brokers/topics"
+    await desk.restart()
+    await desk.watch(HOUR_MS)
+    assert (desk.status.phase, desk.firing) == (Phase.PARTLY_CHECKED, {UNAVAILABLE})
+    assert desk.status.summary.startswith("in what was read: ")
+    assert "No topics were read" in rendered(desk.status)
+
+
 @pytest.mark.parametrize(
     ("name", "denied", "all_clear"),
     [("kafka", "/topics/single", ">in sync<"), ("helix", "/EXTERNALVIEW/", ">in ideal state<")],

@@ -17,7 +17,7 @@ from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.events import Severity
 from zkdash.common.files import read_toml
 from zkdash.common.paths import to_relative_path
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import HUGE_LIST, paths
 
 
 class ChildNames:
@@ -374,7 +374,8 @@ class ApplicationStatus:
     def summary(self) -> str:
         """A one-line summary of the application."""
         if self.model is not None:
-            return self.model.summary
+            lacks_huge_list = any(unclear.reason == HUGE_LIST for unclear in self.unclear)
+            return f"in what was read: {self.model.summary}" if lacks_huge_list else self.model.summary
         if self.presence is Presence.GONE:
             return "no znodes"
         if self.presence is Presence.DEAD:

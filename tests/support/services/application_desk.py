@@ -28,32 +28,39 @@ from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
 from zkdash.rules.firing import MAX_UNKNOWN_MS
 from zkdash.store import Store
+from zkdash.zookeeper import HugeList
 
 
 class _Server(Replayed):
-    def __init__(self, znodes: dict[str, Captured], denied: str) -> None:
+    def __init__(self, znodes: dict[str, Captured], denied: str, huge: str) -> None:
         super().__init__(tuple(znodes.values()))
         self._denied = denied
+        self._huge = huge
 
     def _deny(self, paths, answers):
         is_denied = [bool(self._denied and re.search(self._denied, path)) and path in self.znodes for path in paths]
         return [NoAuthError() if denied else answer for denied, answer in zip(is_denied, answers, strict=True)]
 
     async def children(self, of):
-        return self._deny(of, await super().children(of))
+        answers = self._deny(of, await super().children(of))
+        return [HugeList(360_000) if path == self._huge else answer for path, answer in zip(of, answers, strict=True)]
 
     async def data(self, of, *limits):
         return self._deny(of, await super().data(of, *limits))
 
 
 class ApplicationDesk:
-    """Watches the cluster "prod" with the default rules. zkdash may not read the paths that match `denied`."""
+    """Watches the cluster "prod" with the default rules.
+
+    zkdash may not read the paths that match `denied`, and the path `huge` has too many children to list.
+    """
 
     def __init__(self, store: Store) -> None:
         self.store = store
         self.now = 2 * 10**12
         self.znodes: dict[str, Captured] = {}
         self.denied = ""
+        self.huge = ""
         self.may_name_paths = True
         self.log: list[Observation] = []
         self.container = Mock(config=ClusterConfig("prod", (("zk1", 2181),)), is_connected=lambda: True)
@@ -70,7 +77,7 @@ class ApplicationDesk:
         engine = RuleEngine(bus, lambda: config, clusters, RuleLog(self.log.append, now=lambda: self.now))
         self.memory = ApplicationMemory(bus, self.store)
         self.apps = ApplicationService(bus, lambda: config, clusters, self.memory, engine)
-        self.apps.open_reads = lambda _container: _Server(self.znodes, self.denied)
+        self.apps.open_reads = lambda _container: _Server(self.znodes, self.denied, self.huge)
         self.rules = ApplicationRules(bus, clusters, self.apps, engine)
         self.rules.background = tuple
         engine.load(

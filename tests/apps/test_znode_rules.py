@@ -23,6 +23,7 @@ from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.features.apps.pages import build_rule_preview
 from zkdash.rules.engine import FiringRule, RuleLog
 from zkdash.rules.firing import PendingRule
+from zkdash.zookeeper import HUGE_LIST
 
 NOW = 1_800_000_000_000
 MINUTE = 60_000
@@ -240,6 +241,7 @@ async def test_alert_without_a_path_counts_its_znodes(monkeypatch: pytest.Monkey
     [
         ({"complete": False}, "zkdash reads only the first 100,000 znodes"),
         ({"listing_errors": {"/dubbo": "no read permission"}}, "zkdash can't read /dubbo."),
+        ({"listing_errors": {"/dubbo": HUGE_LIST}}, "/dubbo has more than 120,000 children"),
     ],
 )
 async def test_znodes_that_were_not_read_have_not_recovered(gap: dict[str, Any], said: str) -> None:

@@ -2,6 +2,7 @@
 
 import re
 from html import unescape
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,6 +14,9 @@ from tests.support.website.site import running_site
 from tests.support.website.team_views import share_team_view
 from tests.support.website.visitors import browser
 from tests.support.website.watching import watched
+from zkdash.common.clock import now_ms
+from zkdash.features.recorder.changes import KnownZnode
+from zkdash.features.recorder.subtree import record_differences
 
 pytestmark = pytest.mark.zookeeper
 CHILD = "doc-000029"
@@ -77,3 +81,21 @@ async def test_search_includes_the_list_on_request_and_the_api_always(site):
 
     assert "Partly checked" not in page
     assert "000029" in page
+
+
+async def test_recorder_says_so_and_takes_no_unlisted_child_for_deleted(site):
+    cluster = site.platform.clusters.all["prod"]
+
+    async def read_again():
+        known = {f"/{CHILD}": KnownZnode(), "/deleted": KnownZnode()}
+        return await record_differences(
+            cluster, "/", known_znodes=known, newest_recorded_zxid=0, gap_start=0, now=now_ms, save=AsyncMock()
+        )
+
+    partial = await read_again()
+    assert partial.problem.startswith("Partly checked")
+    assert partial.missing_paths == set()
+
+    cluster.max_unasked_children = 30
+    whole = await read_again()
+    assert (whole.problem, whole.missing_paths) == ("", {"/deleted"})

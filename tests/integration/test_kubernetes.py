@@ -135,6 +135,7 @@ def test_discovered_cluster_gets_no_name_or_advice_from_a_configured_one(deploym
     deployment.replace_pod()
     deployment.wait_until_stored("prod.zk")
     assert not says(deployment.dash, "former_name")
+    assert says(deployment.dash, "Discovered in Kubernetes", "/clusters/prod.zk/settings")
 
 
 @pytest.mark.parametrize(("tags", "watched"), [("", ["prod.other", "test.zk"]), ("tags = env", ["prod.other"])])

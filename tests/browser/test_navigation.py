@@ -137,7 +137,7 @@ def test_text_field_ignores_shortcuts_and_go_box_reports_no_matches(site: ZkDash
     page.keyboard.press("Escape")
     keys(page, "/")
     page.keyboard.type("/no/such/path")
-    expect(page.locator("#go-hits")).to_contain_text("No matches")
+    expect(page.locator("#go-hits")).to_contain_text("/no/such/path not found in Production.")
     expect(page.locator("#go-said")).to_have_text("No matches")
     page.keyboard.press("Escape")
     expect(page.locator("#go")).to_be_hidden()

@@ -254,7 +254,7 @@ VIEWS = {
     "/go": plain(
         "/go",
         connecting=("/go?q=away", "connecting"),
-        empty=("/go?q=/no/such/path&at=prod", "No matches"),
+        empty=("/go?q=/no/such/path&at=prod", "not found in"),
         partly=("/go?q=prod", "prod, healthy"),
         lost=("/go?q=lost", "gone"),
     ),

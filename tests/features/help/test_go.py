@@ -12,6 +12,7 @@ from urllib.parse import quote
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from kazoo.exceptions import NoAuthError
 
 from tests.support.fakes.ensembles import serving
 from tests.support.until import until
@@ -311,6 +312,23 @@ async def test_clusters_that_are_left_out_are_counted(own_site: Site, monkeypatc
 
     own_site["prod"].drop()
     assert "Not searched for this path: 1 disconnected cluster." in await own_site.text("/go?q=/zqabsent")
+
+
+async def test_path_is_not_found_only_where_it_was_looked_for(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def search(typed: str) -> str:
+        return Page(await own_site.text(f"/go?q={typed}", headers=OF_THE_BOX)).line
+
+    monkeypatch.setattr(own_site["prod"], "stat", AsyncMock(return_value=None))
+    own_site["staging"].drop()
+    for typed in ("/hbase/master", "prod+/hbase/master"):
+        assert "Znode /hbase/master not found in prod." in await search(typed)
+        assert "start with /" not in await search(typed)
+    assert "not found" not in await search("staging+/hbase/master")
+
+    for error, note in ((NoAuthError, "no permission"), (TimeoutError, "timed out")):
+        monkeypatch.setattr(own_site["prod"], "stat", AsyncMock(side_effect=error))
+        assert note in await search("/hbase/master")
+        assert "not found" not in await search("/hbase/master")
 
 
 async def test_suggested_znodes_are_counted_if_there_are_more(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -81,6 +81,7 @@ async def show_results(request: web.Request) -> web.Response:
     visible_clusters = list(viewer.clusters)
     current_cluster = next((cluster for cluster in visible_clusters if cluster.name == query.text("at")), None)
 
+    path_search = None
     if switch_from_url:
         same_page_in_each_cluster = (
             replace(_to_cluster_hit(viewer, cluster), href=url_for_same_page(cluster.name, switch_from_url))
@@ -93,8 +94,10 @@ async def show_results(request: web.Request) -> web.Response:
         is_cut_off = is_full and len(visible_clusters) > MAX_SWITCHER_CLUSTERS
         note = f"Showing the first {MAX_SWITCHER_CLUSTERS}. Type a name to find other clusters." if is_cut_off else ""
     else:
-        hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text)
-        note = _describe_unsearched_clusters(visible_clusters, current_cluster, typed_text)
+        path_search = await _search_path(request, visible_clusters, current_cluster, typed_text)
+        znode_hits = path_search.hits if path_search else ()
+        hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text, znode_hits)
+        note = path_search.note if path_search else ""
     hits_by_kind = {title: hits for title, hits in hits_by_kind.items() if hits}
 
     is_update_of_hits = is_partial(request) and request.headers.get("HX-Target", "").endswith("#go-hits")
@@ -105,13 +108,18 @@ async def show_results(request: web.Request) -> web.Response:
         came_from=current_cluster.name if current_cluster else "",
         switch_from=switch_from_url,
         hits_by_kind=hits_by_kind,
+        path_search=path_search,
         note=note,
         hit_count=sum(map(len, hits_by_kind.values())),
     )
 
 
 async def _search_all_kinds(
-    request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
+    request: web.Request,
+    visible_clusters: list[ClusterReader],
+    current_cluster: ClusterReader | None,
+    typed_text: str,
+    znode_hits: tuple[Hit, ...],
 ) -> dict[str, tuple[Hit, ...]]:
     """Return the results of every kind, by the title of their group."""
     viewer = visible_to(request)
@@ -137,7 +145,6 @@ async def _search_all_kinds(
             "Pages": await select_best(page_hits, limit=MAX_PAGES_BEFORE_TYPING),
         }
 
-    znode_hits = await _find_znodes(request, visible_clusters, current_cluster, typed_text)
     return hits_by_kind | {
         "Znodes": znode_hits,
         "In applications": await select_best(await _find_application_parts(dashboard, visible_clusters, typed_text)),
@@ -243,26 +250,32 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
     return await select_best_hits(typed_text, hits, MAX_HITS_PER_KIND)
 
 
-async def _find_znodes(
+async def _search_path(
     request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
-) -> tuple[Hit, ...]:
-    """Return znodes that match the path typed so far, in the named cluster, else the current one, else all clusters."""
+) -> PathSearch | None:
+    """Complete the path typed so far, in the named cluster, else the current one, else all clusters.
+
+    Returns None if the text isn't a path in any cluster whose znodes the visitor can open.
+    """
     cluster_and_path = parse_typed_path(typed_text)
-    if cluster_and_path is None or not visible_clusters:
-        return ()
-    if view := current_team_view():
-        if not urls.may_open(urls.url_for_znode(visible_clusters[0].name)):
-            return ()
-        view.count_cluster_read(request)
+    if cluster_and_path is None:
+        return None
     typed_cluster, path = cluster_and_path
-
     clusters = _choose_clusters_for_path(typed_cluster, visible_clusters, current_cluster)
+    if not clusters or not urls.may_open(urls.url_for_znode(clusters[0].name)):
+        return None
+    if view := current_team_view():
+        view.count_cluster_read(request)
 
-    connected_clusters = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED][
-        :MAX_SEARCHED_CLUSTERS
-    ]
-    hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in connected_clusters))
-    return tuple(chain.from_iterable(hits_per_cluster))[: 2 * MAX_HITS_PER_KIND]
+    connected = [cluster for cluster in clusters if cluster.status.state is State.CONNECTED]
+    searched = connected[:MAX_SEARCHED_CLUSTERS]
+    hits_per_cluster = await asyncio.gather(*(_complete_path(request, cluster, path) for cluster in searched))
+    return PathSearch(
+        path=path,
+        clusters=searched,
+        hits=tuple(chain.from_iterable(hits_per_cluster))[: 2 * MAX_HITS_PER_KIND],
+        note=_describe_unsearched_clusters(len(clusters), len(connected)),
+    )
 
 
 def _choose_clusters_for_path(
@@ -273,26 +286,14 @@ def _choose_clusters_for_path(
     return [current_cluster] if current_cluster else visible_clusters
 
 
-def _describe_unsearched_clusters(
-    visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
-) -> str:
-    """Return a note if `_find_znodes` leaves out clusters; otherwise ""."""
-    cluster_and_path = parse_typed_path(typed_text)
-    if cluster_and_path is None:
-        return ""
-    typed_cluster, _ = cluster_and_path
-    clusters = _choose_clusters_for_path(typed_cluster, visible_clusters, current_cluster)
-    if not clusters or not urls.may_open(urls.url_for_znode(clusters[0].name)):
-        return ""
-
-    connected_count = sum(cluster.status.state is State.CONNECTED for cluster in clusters)
+def _describe_unsearched_clusters(cluster_count: int, connected_count: int) -> str:
     if connected_count > MAX_SEARCHED_CLUSTERS:
         return (
-            f"Only {MAX_SEARCHED_CLUSTERS} of {len(clusters):,} clusters were searched for this path. "
+            f"Only {MAX_SEARCHED_CLUSTERS} of {cluster_count:,} clusters were searched for this path. "
             "To choose one, start with its name."
         )
-    if connected_count < len(clusters):
-        return f"Not searched for this path: {count(len(clusters) - connected_count, 'disconnected cluster')}."
+    if connected_count < cluster_count:
+        return f"Not searched for this path: {count(cluster_count - connected_count, 'disconnected cluster')}."
     return ""
 
 
@@ -312,16 +313,20 @@ def _match_clusters(typed_text: str, visible_clusters: Iterable[ClusterReader]) 
 
 
 async def _complete_path(request: web.Request, cluster: ClusterReader, typed_text: str) -> list[Hit]:
+    """Return nothing only if no znode that the visitor can see starts with the text."""
     parent, _, prefix = typed_text.rpartition("/")
     try:
         path = paths.from_text(parent)
         async with asyncio.timeout(ZNODES_TIMEOUT_S):
             children_page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_HITS_PER_KIND, prefix=prefix)
-    except (NoNodeError, NoAuthError, InvalidPath):
+    except (NoNodeError, InvalidPath):
         return []
+    except NoAuthError:
+        return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} · no permission to list children")]
     except (ClusterUnavailable, TimeoutError):
         return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} timed out")]
-    if children_page.is_unlisted:
+    is_missing_from_old_list = children_page.listed_at is not None and not children_page.names
+    if children_page.is_unlisted or is_missing_from_old_list:
         return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} · too many children to suggest")]
 
     exact_match_first = sorted(children_page.names, key=lambda name: name != prefix)
@@ -550,6 +555,16 @@ class Hit:
     is_monospace: bool = False
     rank: int = 0
     """The quality of the match; 0 is best."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PathSearch:
+    """What was found for a typed path. `clusters` are those that were searched, and `note` counts the others."""
+
+    path: str
+    clusters: list[ClusterReader]
+    hits: tuple[Hit, ...]
+    note: str
 
 
 class MatchQuality(enum.IntEnum):

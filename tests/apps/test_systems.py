@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 from tests.support.builders.models import applications_of, model_of, statuses_of
 from tests.support.servers.replay import Captured, Replayed, names, tree
 from tests.support.website.application_pages import SUMMARIES, rendered
+from tests.support.website.html import Page
 from zkdash.apps.application import Form, application_types
 from zkdash.apps.model import Model, Rule
 from zkdash.apps.search import find_applications
@@ -112,6 +113,29 @@ async def test_address_of_a_patroni_member_has_no_credentials() -> None:
     (status,) = await statuses_of(znodes, "patroni")
     assert isinstance(status.model, Patroni)
     assert [one.address for one in status.model.members if one.name == "pg1"] == ["db1:5432"]
+
+
+@pytest.mark.parametrize(
+    ("tags", "notes"),
+    [
+        ({"nofailover": True}, ["Won't be promoted (nofailover)"]),
+        ({"nofailover": "false"}, ["Won't be promoted (nofailover)"]),  # Patroni takes any text for true
+        ({"failover_priority": 0}, ["Won't be promoted (failover_priority: 0)"]),
+        ({"sync_priority": "0"}, ["Won't be a synchronous standby (sync_priority: 0)"]),
+        (
+            {"nofailover": 1, "nosync": True},
+            ["Won't be promoted (nofailover)", "Won't be a synchronous standby (nosync)"],
+        ),
+        ({"nofailover": False, "failover_priority": 0}, []),
+        ({"failover_priority": 2, "noloadbalance": True}, []),
+    ],
+)
+async def test_patroni_page_names_tags_that_keep_a_replica_from_taking_over(tags: object, notes: list[str]) -> None:
+    member = json.dumps({"role": "replica", "state": "running", "tags": tags}).encode()
+    znodes = tuple(replace(one, value=member) if one.path.endswith("/members/pg1") else one for one in tree("patroni"))
+    (status,) = await statuses_of(znodes, "patroni")
+    assert re.findall(r"Won't be .*?\)", Page(rendered(status)).line) == notes
+    assert not status.is_partly_checked
 
 
 async def test_asab_services_show_their_messages_and_whether_discovery_finds_them() -> None:

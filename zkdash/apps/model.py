@@ -276,6 +276,10 @@ class Fields:
             return value == "true"
         return self._get_typed(name, bool, False) is True
 
+    def is_truthy(self, name: str) -> bool:
+        """Return whether a field of any type is true for an application in Python; False if it's missing."""
+        return bool(self._values.get(name))
+
     def numbers(self, name: str) -> tuple[int, ...]:
         """Return the integers in a list, skipping everything else."""
         return tuple(item for item in self._get_typed(name, list, []) if type(item) is int)

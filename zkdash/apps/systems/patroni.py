@@ -1,6 +1,6 @@
 """Patroni: the primary of a PostgreSQL cluster, and the lag of its replicas.
 
-Source: patroni.dcs of Patroni 4.1.
+Source: patroni.dcs and patroni.tags of Patroni 4.1.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_integer, parse_iso_time
+from zkdash.apps.model import Fields, Membership, Model, Problem, Reading, Rule, Znodes, parse_integer, parse_iso_time
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
@@ -28,6 +28,10 @@ class PatroniMember:
     version: str
     timeline: int | None
     lag: int | None
+    no_failover_tag: str
+    """The tag that keeps it from being promoted; empty if there is none."""
+    no_sync_tag: str
+    """The tag that keeps it from becoming a synchronous standby."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +102,7 @@ def _read_member(znodes: Znodes, name: str, primary_lsn: int | None) -> PatroniM
     replayed_lsn = fields.number("replay_lsn") if "replay_lsn" in fields else fields.number("xlog_location")
     lag = None if primary_lsn is None or replayed_lsn is None else max(0, primary_lsn - replayed_lsn)
     user_and_address = fields.text("conn_url").partition("://")[2].partition("/")[0]
+    tags = fields.fields("tags")
 
     return PatroniMember(
         name=name,
@@ -107,7 +112,17 @@ def _read_member(znodes: Znodes, name: str, primary_lsn: int | None) -> PatroniM
         version=fields.text("version"),
         timeline=fields.number("timeline"),
         lag=lag,
+        no_failover_tag=_find_excluding_tag(tags, "nofailover", "failover_priority"),
+        no_sync_tag=_find_excluding_tag(tags, "nosync", "sync_priority"),
     )
+
+
+def _find_excluding_tag(tags: Fields, flag_name: str, priority_name: str) -> str:
+    """Return the flag if it's set, or a priority below 1. As in Patroni, even a false flag overrides the priority."""
+    if flag_name in tags:
+        return flag_name if tags.is_truthy(flag_name) else ""
+    priority = tags.number(priority_name)
+    return f"{priority_name}: {priority}" if priority is not None and priority <= 0 else ""
 
 
 def _find_problems(

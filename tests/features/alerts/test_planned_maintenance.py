@@ -160,6 +160,18 @@ async def test_hint_names_only_what_the_user_may_know(site_with_users):
         assert "don't operate" in await refused.text()
 
 
+async def test_hint_leaves_out_team_views_whose_links_do_not_work(site_with_users):
+    site = site_with_users
+    preview = f"/alerts/maintenance/preview?end={TOMORROW}&clusters=orders"
+    async with browser(site, "root") as root, browser(site, "ada") as ada:
+        await share_team_view(ada, "orders", name="Support")
+        await share_team_view(root, "orders", name="Board")
+        assert "team views Support and Board" in await read(root, preview)
+
+        site.platform.access.reload(replace(site.platform.config.access, grants=GRANTS[:1]))
+        assert "in the team view Board." in (await read(root, preview)).replace(" .", ".")
+
+
 async def test_hint_says_what_is_not_excused(site):
     preview = f"/alerts/maintenance/preview?end={TOMORROW}&clusters=orders"
     assert "won't count against uptime" in await read(site.client, preview)

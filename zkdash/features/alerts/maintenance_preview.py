@@ -10,16 +10,16 @@ from aiohttp import web
 
 from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import find_reason_against_silencing
-from zkdash.access.removed_clusters import list_unconfirmed
 from zkdash.access.sharing import ShareLink
 from zkdash.alerts.silences import Matchers
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
 from zkdash.features.alerts.cluster_picker import describe_unmatched
 from zkdash.features.alerts.silence_schedule import Period, Schedule
 from zkdash.store.errors import StoreUnavailable
-from zkdash.web.core import SHARE_LINKS, ZKDASH
+from zkdash.web.core import SHARE_LINKS, SHOWN_CLUSTERS, ZKDASH
 from zkdash.web.core.permissions import get_permissions, require_person
 from zkdash.web.core.visibility import visible_to
 
@@ -99,7 +99,7 @@ async def _find_audience(request: web.Request, clusters: Sequence[ClusterIdentit
 
 
 async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdentity]) -> list[ShareLink] | None:
-    """Return the team views that include one of the clusters; None if the database can't be read."""
+    """Return the working team views that show one of the clusters; None if the database can't be read."""
     if SHARE_LINKS not in request.app:
         return []
     try:
@@ -109,12 +109,8 @@ async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdent
         return None
     views += list_declared_views(request.app[ZKDASH].config.sharing.views)
     names = {cluster.name for cluster in clusters}
-    showing = []
-    for view in views:
-        confirmed = names.difference(list_unconfirmed(view.removed_clusters, request.app[ZKDASH].config.clusters))
-        if view.team_scope and not confirmed.isdisjoint(view.team_scope.list_clusters(clusters)):
-            showing.append(view)
-    return showing
+    list_shown_clusters = request.app[SHOWN_CLUSTERS]
+    return [view async for view in in_slices(views) if not names.isdisjoint(list_shown_clusters(view))]
 
 
 def _may_know_title(request: web.Request, view: ShareLink) -> bool:

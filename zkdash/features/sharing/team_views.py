@@ -23,7 +23,7 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Wakeup, Work, later
-from zkdash.features.sharing.owners import require_link_permissions
+from zkdash.features.sharing.owners import list_shown_clusters, require_link_permissions
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.failures import read_or_none
@@ -118,6 +118,14 @@ class TeamViews(SitePart):
         clusters = scope.list_clusters(cluster.config.identity for cluster in self._dashboard.clusters)
         revision = _identify_revision(share)
         return restrict_to_team_view(operator_permissions, revision, clusters, scope.paths, share.edition)
+
+    def list_shown_clusters(self, share: ShareLink) -> list[str]:
+        """Return the clusters that a team view's readers see now; none if its link doesn't work."""
+        try:
+            self.require_permissions(share)
+        except NotShared:
+            return []
+        return list_shown_clusters(self._dashboard, share)
 
     def open(self, request: web.Request, share: ShareLink) -> TeamView:
         """Return the view of a working link, whose token is in the request's URL."""

@@ -9,7 +9,7 @@ from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_s
 from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE, StatusPageCache
 from zkdash.features.sharing.team_views import TEAM_VIEWS, TeamViews, remember_websocket
-from zkdash.web.core import SHARE_LINKS, Live, menus
+from zkdash.web.core import SHARE_LINKS, SHOWN_CLUSTERS, Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
 
@@ -18,7 +18,9 @@ def setup(app: App) -> None:
     sharing = app.services.add(Sharing(site.dashboard))
     site.provide(SHARING, sharing)
     site.provide(SHARE_LINKS, sharing.links)
-    site.provide(TEAM_VIEWS, app.services.add(TeamViews(site.dashboard, sharing.links)))
+    team_views = app.services.add(TeamViews(site.dashboard, sharing.links))
+    site.provide(TEAM_VIEWS, team_views)
+    site.provide(SHOWN_CLUSTERS, team_views.list_shown_clusters)
     site.app.on_response_prepare.append(remember_websocket)
     site.provide(STATUS_PAGE_CACHE, app.services.add(StatusPageCache(site.dashboard)).pages)
     site.provide(SAVED_VIEW_CACHE, app.services.add(SavedViewCache(site.dashboard)))

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from zkdash.access.audit import AuditLog
     from zkdash.access.permissions import RequiredRole
     from zkdash.access.service import AccessService
-    from zkdash.access.sharing import SavedView, ShareLinks
+    from zkdash.access.sharing import SavedView, ShareLink, ShareLinks
     from zkdash.alerts.heartbeat import Heartbeat
     from zkdash.alerts.service import AlertService
     from zkdash.apps.service import ApplicationService
@@ -158,5 +158,7 @@ ClusterFilter = Callable[[web.Request], list[str] | None]
 """Returns the visible clusters that the filter in a page's URL matches now; None if the URL has no filter."""
 SHARE_LINKS: web.AppKey[ShareLinks] = web.AppKey("share links")
 """Missing without the feature that shares pages."""
+SHOWN_CLUSTERS: web.AppKey[Callable[[ShareLink], list[str]]] = web.AppKey("shown clusters")
+"""Returns the clusters that a team view shows now; none if its link doesn't work. Provided with SHARE_LINKS."""
 CLUSTER_FILTERS: web.AppKey[Mapping[str, ClusterFilter]] = web.AppKey("cluster filters")
 """The filters that narrow the permissions of share links, by route."""

@@ -119,7 +119,7 @@ async def test_reassigned_token_works_again_and_never_does_more(
     for method in ("proxy", "oidc"):
         _, root = await use_method(site, method, provider, tmp_path)
         assert await script.status() == 401
-        assert f", which is now {method}." in await root.text("/account/everybody")
+        assert "when the sign-in method changed." in await root.text("/account/everybody")
         assert await reassign(root, to="nobody") == 409
         assert await reassign(root, to="root") == 303
         await site.platform.access.tokens.refresh()
@@ -130,7 +130,7 @@ async def test_reassigned_token_works_again_and_never_does_more(
         assert (permissions.can_operate("prod"), permissions.can_operate("test")) == (True, False)
         assert (permissions.sees("prod", "/secret"), permissions.unmasks_some) == (False, False)
         assert permissions.sees_cluster("test-added-later")
-        assert "Not working" not in await root.text("/account/everybody")
+        assert "Stopped working" not in await root.text("/account/everybody")
 
 
 async def test_reassigned_token_gets_no_more_than_its_new_owner(
@@ -154,7 +154,7 @@ async def test_token_of_a_names_former_holder_can_be_reassigned(
     leo, root = await use_method(site, "oidc", provider, tmp_path)
     script = await leo.create_token()
     await come_from_provider(site, provider, "leo", sub="somebody else")
-    assert "name now belongs to somebody else" in await root.text("/account/everybody")
+    assert "name passed to somebody else" in await root.text("/account/everybody")
 
     assert await reassign(root, to="root") == 303
 

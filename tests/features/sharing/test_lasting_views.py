@@ -282,7 +282,7 @@ async def test_links_to_one_page_are_reassigned_without_widening(site, ada, root
     await change_rows(site, via="proxy")
     listed = await read_words(root, "/shares")
     assert "2 share links, 2 not working" in listed
-    assert "Created with sign_in = proxy, which is now basic" in listed
+    assert "Stopped working when the sign-in method changed. Create a new link." in listed
     await post(ada, "/shares/1/replace", 403)  # it may be another Ada
 
     for share_id, link in enumerate(links, start=1):

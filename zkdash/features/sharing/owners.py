@@ -67,7 +67,7 @@ def require_link_permissions(dashboard: Dashboard, share: ShareLink, scope: Scop
     if share.via == VIA_OF_FORMER_NAME:
         raise NotShared("Its owner's name now belongs to somebody else")
     if share.via not in (sign_in, "token"):
-        raise NotShared(f"Created with sign_in = {share.via}, which is now {sign_in}")
+        raise NotShared("Stopped working when the sign-in method changed. Create a new link.")
     if dashboard.access.current_groups(share.made_by, share.groups, sign_in) is None:
         raise NotShared("Its owner can no longer sign in")
 

@@ -98,6 +98,7 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
     block_until(lambda: any(change["client"] for change in listed("orders", "changes")), "a change and who made it")
 
     assert_sample_history_is_explained(port)
+    block_until(lambda: "4lw.commands.whitelist" in page(port, "/clusters/checkout-staging/clients"), "a stock server")
 
     press(port, "follower", until="The other two servers still have a quorum")
     follower = re.search(r"(server\.\d) of Orders prod is stopped", page(port, "/demo"))[1]

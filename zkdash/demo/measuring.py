@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import chain
 
-from zkdash.demo.servers import ZooKeeperServer
+from zkdash.demo.servers import STOCK_WHITELIST, ZooKeeperServer
+from zkdash.zookeeper.admin.stats import parse_srvr
 
 MEASURING_DURATION_S = 2.0
 
@@ -34,7 +35,7 @@ class Meter:
     def begin(self, servers: Iterable[ZooKeeperServer]) -> None:
         for server in servers:
             server.send_four_letter_word("srst")  # or its average latency would be that of loading the sample data
-            metrics = _to_numbers(_read_mntr(server))
+            metrics = _to_numbers(_read_metrics(server))
             self._first_readings[server] = (time.monotonic(), metrics)
 
     def finish(self, clusters: Mapping[str, Collection[ZooKeeperServer]]) -> Measurements:
@@ -49,7 +50,7 @@ class Meter:
     def _measure_servers(self) -> dict[str, Measurement]:
         measurements = {}
         for server, (first_read_at, first_metrics) in self._first_readings.items():
-            answer = _read_mntr(server)
+            answer = _read_metrics(server)
             elapsed_s = time.monotonic() - first_read_at
             metrics = _to_numbers(answer)
             growth = {name: (value - first_metrics.get(name, value)) / elapsed_s for name, value in metrics.items()}
@@ -66,7 +67,14 @@ def measure_clusters(clusters: Mapping[str, Collection[ZooKeeperServer]]) -> Mea
     return meter.finish(clusters)
 
 
-def _read_mntr(server: ZooKeeperServer) -> dict[str, str]:
+def _read_metrics(server: ZooKeeperServer) -> dict[str, str]:
+    """Return what `mntr` reports; for a stock server, the part of it that `srvr` has."""
+    if server.whitelist == STOCK_WHITELIST:
+        stats = parse_srvr(server.send_four_letter_word("srvr").encode())
+        if stats is None:
+            return {}
+        return {name: str(value) for name, value in stats.metrics.items()} | {"server_state": stats.state}
+
     lines = (line.partition("\t") for line in server.send_four_letter_word("mntr").splitlines())
     return {name.removeprefix("zk_"): value for name, _, value in lines}
 

@@ -41,7 +41,7 @@ from zkdash.demo.mailbox import POLL_INTERVAL_S, DemoState, Mailbox
 from zkdash.demo.measuring import Measurements, Meter
 from zkdash.demo.output import print_event, print_line, waiting_for
 from zkdash.demo.sample_disk import DISK_LIMIT_MIB, FILLING_CLUSTER, fill_disk
-from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, PortTaken, ZooKeeperServer
+from zkdash.demo.servers import START_TIMEOUT_S, STOCK_WHITELIST, Ensemble, PortTaken, ZooKeeperServer
 from zkdash.demo.stage import Stage
 from zkdash.demo.teammate import Teammate
 from zkdash.demo.troubles import FROZEN_CLIENTS_ZNODE
@@ -69,6 +69,8 @@ TAGS = {
     "shipping": "env=prod, region=eu, team=shop",
     "checkout-staging": "env=staging, region=eu, team=shop",
 }
+STOCK_CLUSTER = "checkout-staging"
+"""Its server only allows `srvr`, as a newly installed one does."""
 CLUSTERS_STARTING_AT_ONCE = max(2, os.cpu_count() or 1)
 """With more, zkdash would get too little CPU time to load its code meanwhile."""
 RUN_DASHBOARD = "import gc; gc.disable(); from zkdash.demo.dashboard import main; main()"
@@ -171,7 +173,8 @@ class Demo:
         else:
             clusters = {"orders": Cluster(self.orders_ensemble), "search": Cluster(self.search_server)}
             for name in SERVICES:
-                clusters[name] = Cluster(ZooKeeperServer(self.folder / name))
+                whitelist = STOCK_WHITELIST if name == STOCK_CLUSTER else "*"
+                clusters[name] = Cluster(ZooKeeperServer(self.folder / name, whitelist=whitelist))
         clusters["catalogue"] = Cluster(self.search_server, f"{clusters['search'].path}/index")
 
         observer = "no" if self.is_small else "yes"  # which needs an ensemble

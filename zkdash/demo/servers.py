@@ -25,6 +25,8 @@ from zkdash.demo.installation import find_zookeeper, has_dynamic_configuration
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 MAX_START_ATTEMPTS = 5
 TICK_MS = 500
+STOCK_WHITELIST = "srvr"
+"""ZooKeeper's default for 4lw.commands.whitelist."""
 ANSWER_TIMEOUT_S = 30.0
 """How long a running server may take to answer a four-letter word on a very busy machine."""
 START_TIMEOUT_S = 300.0
@@ -110,10 +112,11 @@ class ZooKeeperServer(_Servers):
     """One ZooKeeper server: a Java process with a folder and ports that stay the same when it's restarted.
 
     Without a `folder`, a temporary one is created. `close()` removes the folder in any case. `members` are the servers
-    of its ensemble.
+    of its ensemble. `whitelist` lists the four-letter words that it answers.
     """
 
-    def __init__(self, folder: Path | None = None) -> None:
+    def __init__(self, folder: Path | None = None, *, whitelist: str = "*") -> None:
+        self.whitelist = whitelist
         self.folder = folder or Path(tempfile.mkdtemp(prefix="zkdash-zookeeper-"))
         self.folder.mkdir(parents=True, exist_ok=True)
 
@@ -206,7 +209,7 @@ class ZooKeeperServer(_Servers):
             "dataDir": str(self.data_folder),
             "clientPort": str(self.client_port),
             "clientPortAddress": LOOPBACK,
-            "4lw.commands.whitelist": "*",
+            "4lw.commands.whitelist": self.whitelist,
             "admin.enableServer": "false",  # it would take a third of the CPU time of a start
             "admin.serverAddress": LOOPBACK,
             "admin.serverPort": str(self.admin_port),

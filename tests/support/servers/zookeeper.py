@@ -36,20 +36,16 @@ class ZooKeeperServer(servers.ZooKeeperServer):
     ) -> None:
         self.config = dict(config or {})
         self.properties = dict(properties or {})
-        self.whitelist = whitelist
         self.admin = admin
         self.java_options = tuple(java_options)
         self.shell: tuple[str, ...] = ()
         self.observer = False
         self.dynamic = False
         self.peer_ports: dict[int, int] = {}
-        super().__init__(folder)
+        super().__init__(folder, whitelist=whitelist)
 
     def settings(self) -> dict[str, str]:
-        ours = super().settings() | {
-            "4lw.commands.whitelist": self.whitelist,
-            "admin.enableServer": str(self.admin).lower(),
-        }
+        ours = super().settings() | {"admin.enableServer": str(self.admin).lower()}
         ours |= {f"server.{member.number}": self._line_of(member) for member in self.members}
         if self.dynamic:
             ours |= {"reconfigEnabled": "true", "standaloneEnabled": "false"}

@@ -55,6 +55,8 @@ class ClusterAlerts:
     """The active silences of this cluster that are planned maintenance, whatever covers its neighbours."""
     scheduled_maintenance: tuple[Silence, ...] = ()
     """Those that start later or recur, whether they are active or not."""
+    active_silences: tuple[Silence, ...] = ()
+    """All that apply to this cluster now, also those that name no clusters."""
 
     @property
     def has_undelivered_critical_alert(self) -> bool:
@@ -137,6 +139,7 @@ def summarize_by_cluster(
         summary = ClusterAlerts(
             silence=full_silences[0] if full_silences else None,
             partial_silences=tuple(partial_silences),
+            active_silences=_select_silences(active_silences, cluster, cluster_lookup),
             is_about_to_worsen=cluster in worsening_clusters,
             maintenance_silences=_select_maintenance(active_silences, cluster, cluster_lookup),
             scheduled_maintenance=_select_maintenance(scheduled_silences, cluster, cluster_lookup),
@@ -206,10 +209,14 @@ def _is_whole_cluster_covered(
 
 
 def _select_maintenance(silences: Iterable[Silence], cluster: str, lookup: ClusterLookup) -> tuple[Silence, ...]:
+    return _select_silences((silence for silence in silences if silence.is_maintenance), cluster, lookup)
+
+
+def _select_silences(silences: Iterable[Silence], cluster: str, lookup: ClusterLookup) -> tuple[Silence, ...]:
     return tuple(
         _hide_reason_if_for_other_clusters(silence, cluster)
         for silence in silences
-        if silence.is_maintenance and silence.matchers.covers(lookup.identify(cluster))
+        if silence.matchers.covers(lookup.identify(cluster))
     )
 
 

@@ -69,11 +69,6 @@ def _list_routes_asking_for(config: Config, rule: str, severity: Severity) -> li
     return [route for route in config.alerts if route.notifies_firing and route.asks_for(rule, severity)]
 
 
-def list_clusters_lost_in_silence(config: Config) -> list[ClusterConfig]:
-    """Return the clusters whose loss no route gets."""
-    return _list_unheard(config, config.clusters, "lost")
-
-
 def _list_unheard(config: Config, clusters: Iterable[ClusterConfig], rule: str) -> list[ClusterConfig]:
     """Return those of the clusters whose critical alerts of a rule no route gets."""
     routes = _list_routes_asking_for(config, rule, Severity.CRITICAL)

@@ -13,9 +13,10 @@ from tests.support.builders.planning import silence
 from tests.support.services.alerting import route
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.muting import PlanningContext
+from zkdash.alerts.outage_routes import list_routes_for_outage
 from zkdash.alerts.silences import Matchers, SilenceDraft, validate_draft
 from zkdash.common.events import Severity
-from zkdash.features.alerts.silence_scopes import list_routes_for_outage, list_scopes
+from zkdash.features.alerts.silence_scopes import list_scopes
 from zkdash.features.alerts.silences import SilenceForm
 
 CRITICAL, WARNING, INFO = Severity

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
-from zkdash.alerts.incidents import LOST, NO_LEADER, ClusterLookup, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.silences import find_silences_of_incident
 from zkdash.alerts.wording import describe_known_impact, describe_observation, find_advice
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Severity, explain
+from zkdash.common.events import explain
 from zkdash.common.storable import is_shortened
 from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.ensemble.connection_advice import find_connection_step
@@ -29,6 +29,7 @@ from zkdash.web.components.applications import find_application, summarize_probl
 from zkdash.web.components.cluster_status import ServerMark, list_server_marks
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary
 from zkdash.web.components.open_alerts import is_silenced, is_wholly_silenced, list_alerts_to_acknowledge
+from zkdash.web.components.silenced import is_outage_sent
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import choose_alert_symbol, choose_cluster_symbol, explain_incident, name_incident
 
@@ -49,7 +50,7 @@ class AlertCard:
     """The most significant comes first."""
     silencing: AlertSummary
     is_outage_unsilenced: bool
-    """Whether this alert is silenced, but an outage of its cluster wouldn't be."""
+    """Whether this alert is silenced, but an outage of its cluster would be sent."""
     condition: ClusterCondition | None = None
     marks: Sequence[ServerMark] = ()
     application: ApplicationStatus | None = None
@@ -137,7 +138,7 @@ def _describe_alert(
         step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],
         silencing=silencing,
-        is_outage_unsilenced=silencing.is_silenced and not _is_outage_silenced(visible, alert),
+        is_outage_unsilenced=silencing.is_silenced and is_outage_sent(visible.unfiltered, alert.cluster),
     )
 
 
@@ -153,10 +154,3 @@ def _find_silencing(visible: Visible, alert: Incident) -> AlertSummary:
     silence = current.silence or next(iter(covering), None) or next(matching, None)
     until = silence.until(now_ms()) if silence else None
     return redact_alert_summary(AlertSummary(silence=silence, silenced_until=until), visible.reader)
-
-
-def _is_outage_silenced(visible: Visible, alert: Incident) -> bool:
-    current = visible.unfiltered.alerts.current.get(alert.cluster)
-    outages = [replace(alert, rule=rule, subject="", severity=Severity.CRITICAL) for rule in (LOST, NO_LEADER)]
-    is_muted = any(silence.matchers.matches_problem(each) for silence in current.partial_silences for each in outages)
-    return is_muted or current.silence is not None

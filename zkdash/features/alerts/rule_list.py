@@ -11,6 +11,7 @@ from aiohttp import web
 
 from zkdash.alerts.causes import get_group_key
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_ANSWER, SUSPENDED, Incident, is_about_one_cluster
+from zkdash.alerts.outage_routes import list_clusters_without_route_for_lost
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import NO_ANSWER_S, Severity
@@ -18,7 +19,6 @@ from zkdash.common.priority import in_slices
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig, AlertingConfig
-from zkdash.config.effects import list_clusters_lost_in_silence
 from zkdash.config.rules import (
     ZNODE_RULE,
     RuleConfig,
@@ -152,7 +152,7 @@ def _list_clusters_with_unheard_outages(visible: Visible) -> list[str]:
     """An outage goes to the routes of every path of its ensemble."""
     if not visible.policy.receivers:
         return []
-    unheard = {cluster.name for cluster in list_clusters_lost_in_silence(visible.unfiltered.config)}
+    unheard = set(list_clusters_without_route_for_lost(visible.unfiltered.config))
     return [
         name
         for name in visible.clusters.names()

@@ -9,18 +9,17 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 from aiohttp import web
 
-from zkdash.alerts.incidents import NO_LEADER, QUORUM_AT_RISK, SERVER_DOWN, Incident
-from zkdash.alerts.muting import PlanningContext
+from zkdash.alerts.incidents import QUORUM_AT_RISK, SERVER_DOWN, Incident
 from zkdash.alerts.silences import Matchers
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import listed
 from zkdash.ensemble.names import name_servers
 from zkdash.features.alerts.silence_schedule import DEFAULT_DURATION
-from zkdash.features.alerts.silence_scopes import Scope, is_outage, list_routes_for_outage, list_scopes
+from zkdash.features.alerts.silence_scopes import Scope, is_outage, list_scopes
 from zkdash.rules.catalog import is_about_data
+from zkdash.web.components.silenced import is_outage_sent
 from zkdash.web.core.query import parse_id
-from zkdash.web.core.reader import find_routes_of_clusters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import format_rule_name
@@ -104,23 +103,10 @@ def render_dialog(request: web.Request, clusters: Sequence[str], typed: Mapping[
         is_about_problem=bool(typed["about"]),
         is_outage=is_outage(_list_alerts(visible, clusters)),
         is_standalone=all(map(lookup.has_single_server, clusters)),
-        hears_of_outage=all(_is_outage_sent(visible, name, now) for name in clusters),
+        hears_of_outage=all(is_outage_sent(visible.unfiltered, name) for name in clusters),
         leaves_out_paths=not all(set(clusters).issuperset(lookup.clusters_on_same_ensemble(name)) for name in clusters),
         ends={name: now + duration_ms for name, duration_ms in _DURATIONS_MS.items()},
         lasts=DEFAULT_DURATION,
         name=typed["by"],
         back=urlunsplit(("", "", current_url.path, current_url.query, "")),
     )
-
-
-def _is_outage_sent(visible: Visible, cluster: str, now: int) -> bool:
-    """Return whether one of a cluster's own routes would send its outage, at any time of day."""
-    dashboard = visible.unfiltered
-    own_names = find_routes_of_clusters(dashboard, [cluster])
-    routes = [route for route in dashboard.config.alerts if route.name in own_names and route.hours is None]
-
-    alerts = dashboard.alerts.current.get(cluster)
-    silences = tuple(filter(None, (alerts.silence, *alerts.partial_silences, *alerts.maintenance_silences)))
-    context = PlanningContext(now, silences, cluster_lookup=dashboard.alerts.names)
-    checks_leader = dashboard.config.rules.for_cluster(cluster).get(NO_LEADER) is not None
-    return bool(list_routes_for_outage(routes, cluster, context, checks_leader=checks_leader))

@@ -7,12 +7,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.causes import get_cause_name, get_rank_in_cause
-from zkdash.alerts.incidents import LOST, NO_LEADER, QUORUM_AT_RISK, SERVER_DOWN, Incident
-from zkdash.alerts.muting import PlanningContext, find_mute
-from zkdash.alerts.planner import route_matches_incident
+from zkdash.alerts.incidents import QUORUM_AT_RISK, SERVER_DOWN, Incident
 from zkdash.alerts.silences import MAX_PATTERN_LENGTH, MAX_PATTERNS, NO_SUBJECT, Matchers
-from zkdash.common.events import Cause, Severity
-from zkdash.config.alerts import AlertConfig
+from zkdash.common.events import Severity
 from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import Impact
 
@@ -121,18 +118,3 @@ def _to_pattern(alert: Incident, shown_subject: str) -> str:
             return f"{pattern}*"
         pattern += part
     return pattern if shown_subject == alert.subject else f"{pattern} *"
-
-
-def list_routes_for_outage(
-    routes: Sequence[AlertConfig], cluster: str, context: PlanningContext, *, checks_leader: bool
-) -> list[AlertConfig]:
-    """Return the routes that would be notified if a cluster lost its quorum now."""
-    lookup = context.cluster_lookup
-    outage = Incident(0, cluster, LOST, "", Severity.CRITICAL, Cause.FIRING, "", 0, 0, 0, all_paths=True)
-    alerts = [outage, replace(outage, rule=NO_LEADER)] if checks_leader else [outage]
-
-    def would_send(route: AlertConfig, alert: Incident) -> bool:
-        is_wanted = route.notifies_firing and route_matches_incident(route, alert, lookup)
-        return is_wanted and find_mute(route, alert, context, is_escalation=False) is None
-
-    return [route for route in routes if any(would_send(route, alert) for alert in alerts)]

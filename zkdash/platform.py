@@ -29,6 +29,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.config.edits import ConfigEdits
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
+from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
 from zkdash.features import FEATURES
@@ -185,7 +186,10 @@ class Platform:
 
     def _build_rules(self) -> None:
         log = RuleLog(
-            self.events.record, offline=lambda: self.ensemble.offline, set_pending=self.alerts.current.set_pending_rules
+            self.events.record,
+            offline=lambda: self.ensemble.offline,
+            set_pending=self.alerts.current.set_pending_rules,
+            name_servers=lambda cluster: map_to_brief_names(self.ensemble.latest(cluster)),
         )
         self.rules = RuleEngine(self.bus, self._get_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)

@@ -48,7 +48,7 @@ class ClusterAlerts:
     expected: tuple[ExpectedNotification, ...] = ()
     partial_silences: tuple[Silence, ...] = ()
     is_about_to_worsen: bool = False
-    """Whether a critical incident will open if nothing changes, and nobody has acknowledged its cause yet."""
+    """Whether a critical incident will open if nothing changes, unsilenced and with an unacknowledged cause."""
     silenced_ids: frozenset[int] = frozenset()
     """The open incidents that silences mute."""
     maintenance_silences: tuple[Silence, ...] = ()
@@ -122,8 +122,11 @@ def summarize_by_cluster(
             predicted_incidents=predicted_incidents,
             episodes=alerts.episodes,
         )
-    worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
+    unsilenced = [
+        each for each in predicted_incidents if not find_silences_of_incident(active_silences, each, cluster_lookup)
+    ]
+    worsening_clusters = find_worsening_clusters(unsilenced, alerts.incidents, cluster_lookup)
     scheduled_silences = [silence for silence in context.silences if silence.window or silence.starts_at > context.now]
     silenced_ids = {
         incident.id

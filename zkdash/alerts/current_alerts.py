@@ -169,7 +169,9 @@ def _anticipate_incident(pending: PendingRule, cluster: str, *, incident_id: int
         severity=pending.severity,
         cause=Cause.FIRING,
         reason="",
-        reason_phrases=Sentence((), cluster, since=pending.since, level=pending.level).to_json(),
+        reason_phrases=Sentence(
+            (), cluster, since=pending.since, level=pending.level, servers=pending.servers
+        ).to_json(),
         opened_at=since,
         opened_event_id=0,
         last_seen_at=pending.at,

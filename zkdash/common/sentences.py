@@ -84,6 +84,8 @@ class Sentence:
     """The `Level` of the problem that it describes."""
     usual_at: int | None = None
     """If its rule has fired early, when the rule's delay ends (UTC ms)."""
+    servers: tuple[tuple[str, str], ...] = ()
+    """The address and the brief name of the server that it's about or, for a whole ensemble, of those that cause it."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -120,6 +122,7 @@ class Sentence:
             outage=fields.get("outage", ""),
             level=fields.get("level"),
             usual_at=fields.get("usual_at"),
+            servers=tuple((address, name) for address, name in fields.get("servers", ())),
         )
 
 

@@ -25,7 +25,7 @@ from zkdash.rules.firing import (
     apply_evaluations,
     find_pending_rules,
 )
-from zkdash.rules.rule import Evaluation, Level, Rule, read_level
+from zkdash.rules.rule import Evaluation, Level, Rule, read_level, read_servers
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -50,13 +50,14 @@ class RuleLog:
 
     `record` adds an observation to the log. `offline` returns why rules can't be evaluated now, "" if they can.
     `set_pending` is called with a cluster, a tracker, and its rules that will fire if nothing changes, whenever
-    these change.
+    these change. `name_servers` returns the brief names of a cluster's servers, by address.
     """
 
     record: Callable[[Observation], None]
     offline: Callable[[], str] = lambda: ""
     now: Callable[[], int] = now_ms
     set_pending: Callable[[str, object, tuple[PendingRule, ...]], None] = lambda _cluster, _tracker, _pending: None
+    name_servers: Callable[[str], Mapping[str, str]] = lambda _cluster: {}
 
 
 class RuleEngine(Service):
@@ -89,6 +90,7 @@ class RuleEngine(Service):
                 last_seen_at=firing_rule.since,
                 firing_severity=firing_rule.severity,
                 level=read_level(firing_rule.reason_phrases),
+                caused_by=() if firing_rule.subject else tuple(read_servers(firing_rule.reason_phrases)),
             )
             key = (firing_rule.rule, firing_rule.subject)
             for tracker in self._trackers:
@@ -136,6 +138,7 @@ class RuleEngine(Service):
         outage: str = "",
         level: Level | None = None,
         usual_at: int | None = None,
+        servers: tuple[tuple[str, str], ...] = (),
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
@@ -147,6 +150,7 @@ class RuleEngine(Service):
             outage=outage,
             level=level,
             usual_at=usual_at,
+            servers=servers,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -222,7 +226,10 @@ class RuleTracker(Generic[E]):
         )
         self.states_by_cluster[cluster] = states
 
-        pending_rules = find_pending_rules(states, transitions, find_settings, now=now)
+        pending_rules = tuple(
+            replace(each, servers=self._name_servers(cluster, each.subject, states[each.rule, each.subject].caused_by))
+            for each in find_pending_rules(states, transitions, find_settings, now=now)
+        )
         if pending_rules != self._pending_rules.get(cluster, ()):
             self._pending_rules[cluster] = pending_rules
             self._engine.log.set_pending(cluster, self, pending_rules)
@@ -261,7 +268,14 @@ class RuleTracker(Generic[E]):
             outage=transition.outage or "",
             level=transition.level,
             usual_at=transition.usual_at,
+            servers=self._name_servers(cluster, transition.subject, transition.caused_by),
         )
+
+    def _name_servers(self, cluster: str, subject: str, caused_by: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
+        """Silences need these facts also right after a start, when probes haven't found out anything yet."""
+        names = self._engine.log.name_servers(cluster)
+        addresses = (subject,) if subject in names else caused_by
+        return tuple((address, names.get(address, address)) for address in addresses)
 
     def shift_times(self, jump_ms: int) -> None:
         """Shift all times after the wall clock was set, so that the rules' delays remain right."""

@@ -48,7 +48,19 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     advice = "the servers that aren't serving"
     if probes.status.verdict.is_behind_balancer:
         advice = "which servers behind the load balancer aren't serving"
-    return Evaluation(is_at_risk, summary=summary, advice=advice)
+    caused_by = _list_missing_voters(probes.status.verdict) if is_at_risk else ()
+    return Evaluation(is_at_risk, summary=summary, advice=advice, caused_by=caused_by)
+
+
+def _list_missing_voters(verdict: Verdict) -> tuple[str, ...]:
+    """Return the voters whose absence has used up the fault tolerance; none if the known ones don't explain it."""
+    tolerance = (verdict.voters or 0) - (verdict.quorum_size or 0)
+    failed = verdict.down + verdict.silent + verdict.closing + verdict.looking + verdict.out_of_quorum
+    for servers in (failed, failed + verdict.unreachable):
+        voters = verdict.keep_voters(servers)
+        if len(voters) >= tolerance:
+            return voters
+    return ()
 
 
 def _check_several_leaders(probes: Probes) -> Evaluation:
@@ -180,7 +192,9 @@ def _check_election(probes: Probes) -> Evaluation:
     )
     if electing_servers:
         summary = f"{', '.join(electing_servers)} took part in an election in the last 5 minutes"
-        return Evaluation(True, Severity.INFO, summary=summary, advice="which server lost leadership, and why")
+        caused_by = probes.interruptions.list_former_leaders(probes.now - WINDOW_MS) if probes.interruptions else ()
+        advice = "which server lost leadership, and why"
+        return Evaluation(True, Severity.INFO, summary=summary, advice=advice, caused_by=caused_by)
 
     is_fully_observed = probes.elections and all(
         counter.observed_ms >= WINDOW_MS - MINUTE_MS for counter in probes.elections
@@ -201,7 +215,9 @@ def _check_unstable(probes: Probes) -> Evaluation:
         advice = "these servers' logs for OutOfMemoryError, then their liveness probes, disks and network"
         if len(description_by_server) == 1:
             advice = f"{_SERVER_LOG} for OutOfMemoryError, then the liveness probe, disk and network"
-        return Evaluation(True, summary=f"{listed(description_by_server.values())} within 15 minutes", advice=advice)
+        summary = f"{listed(description_by_server.values())} within 15 minutes"
+        caused_by = tuple(dict.fromkeys(interruption.server for interruption in interruption_counts))
+        return Evaluation(True, summary=summary, advice=advice, caused_by=caused_by)
 
     if interruption_counts or probes.watched_ms < INTERRUPTION_WINDOW_MS:
         return UNKNOWN  # an open incident stays open until a whole window has passed without interruptions

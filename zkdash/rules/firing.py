@@ -34,6 +34,7 @@ class RuleState:
     during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
     last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired. `level`
     is the last recorded one, and `rising_since` is when a higher one began that hasn't lasted for the delay yet.
+    `caused_by` are the last recorded causes, and the current ones during the delay.
     """
 
     since: int
@@ -46,6 +47,7 @@ class RuleState:
     outage: ProvenOutage | None = None
     level: Level | None = None
     rising_since: int | None = None
+    caused_by: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +60,13 @@ class PendingRule:
     at: int
     since: int | None = None
     level: Level | None = None
+    servers: tuple[tuple[str, str], ...] = ()
+    """As in `Sentence`."""
 
 
 @dataclass(frozen=True, slots=True)
 class RuleTransition:
-    """A rule fires (`firing`) or resolves, with the reason. For the last six fields see `Sentence`."""
+    """A rule fires (`firing`) or resolves, with the reason. For the other fields see `Sentence`."""
 
     rule: str
     subject: str
@@ -75,6 +79,7 @@ class RuleTransition:
     outage: ProvenOutage | None = None
     level: Level | None = None
     usual_at: int | None = None
+    caused_by: tuple[str, ...] = ()
 
 
 def apply_evaluations(
@@ -178,6 +183,8 @@ def _apply_true_evaluation(
     state = replace(state, last_seen_at=now, severity=evaluation.severity)
     if state.firing_severity is None and state.level != Level.FINE:  # a problem that is growing fires as it is then
         state = replace(state, level=evaluation.level)
+    if state.firing_severity is None:
+        state = replace(state, caused_by=evaluation.caused_by)
     is_rising = state.level is not None and evaluation.level is not None and evaluation.level > state.level
     state = replace(state, rising_since=(state.rising_since or now) if is_rising else None)
 
@@ -194,7 +201,7 @@ def _apply_true_evaluation(
         state = replace(state, reported_count=evaluation.affected_count)
     if evaluation.level is not None and not _is_rise_pending(state, delay_s, now):
         state = replace(state, level=evaluation.level, rising_since=None)
-    state = replace(state, reported_summary=evaluation.summary, reported_at=now)
+    state = replace(state, reported_summary=evaluation.summary, reported_at=now, caused_by=evaluation.caused_by)
     usual_at = state.since + round(delay_s * 1000)
     rule, subject = key
     transition = RuleTransition(
@@ -208,6 +215,7 @@ def _apply_true_evaluation(
         outage=evaluation.outage,
         level=state.level,
         usual_at=usual_at if evaluation.skips_delay and now < usual_at else None,
+        caused_by=evaluation.caused_by,
     )
     return replace(state, firing_severity=severity, outage=evaluation.outage), transition
 
@@ -238,6 +246,8 @@ def _is_rise_pending(state: RuleState, delay_s: float, now: int) -> bool:
 def _is_report_outdated(state: RuleState, evaluation: Evaluation, now: int) -> bool:
     if abs(now - state.reported_at) < _UPDATE_INTERVAL_MS:  # the clock may have been set back
         return False
+    if state.caused_by and not set(state.caused_by).issuperset(evaluation.caused_by):
+        return True  # silences of the earlier servers no longer cover it
     if evaluation.keeps_summary_current:
         return state.reported_summary not in (None, evaluation.summary)
     affected_count = evaluation.affected_count

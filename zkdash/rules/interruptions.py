@@ -63,6 +63,11 @@ class Interruptions:
     def count(self) -> Counter[Interruption]:
         return Counter(interruption for _, interruption in self._history)
 
+    def list_former_leaders(self, since: int) -> tuple[str, ...]:
+        """Return the servers that have stopped leading since a time (UTC ms)."""
+        recent = (interruption for at, interruption in self._history if at >= since)
+        return tuple(dict.fromkeys(each.server for each in recent if each.kind is InterruptionKind.STOPPED_LEADING))
+
     def shift_times(self, jump_ms: int) -> None:
         """Shift all times after the wall clock was set."""
         self.since += jump_ms

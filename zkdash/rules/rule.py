@@ -33,6 +33,11 @@ def read_level(reason_phrases: str) -> Level | None:
     return None if level is None else Level(level)
 
 
+def read_servers(reason_phrases: str) -> dict[str, str]:
+    """Return the brief names of the servers in a stored `Sentence`, by address."""
+    return dict(Sentence.from_json(reason_phrases).servers) if reason_phrases else {}
+
+
 @dataclass(frozen=True, slots=True)
 class Evaluation:
     """The current result of a rule's condition. `is_true` is None if unknown.
@@ -47,6 +52,7 @@ class Evaluation:
     `level` is None if it's unknown, or follows from the rule's impact. It rises after the delay, and falls at once.
     With `keeps_summary_current`, an open incident is updated whenever `summary` changes.
     `skips_delay`: it's so certain that the rule fires at once.
+    `caused_by` are the servers whose failures explain a problem of the whole ensemble, if all of them are known.
     """
 
     is_true: bool | None
@@ -63,6 +69,7 @@ class Evaluation:
     level: Level | None = None
     keeps_summary_current: bool = False
     skips_delay: bool = False
+    caused_by: tuple[str, ...] = ()
 
     @staticmethod
     def unwatched(why: str) -> Evaluation:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import fields
 from functools import lru_cache
 
 from markupsafe import Markup
@@ -198,9 +197,9 @@ def name_incident(incident: Incident, cluster_lookup: ClusterLookup) -> str:
 def describe_matchers(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:
     """Describe the filters of a silence: [("clusters", ("prod-*",))]; empty if it matches everything."""
     filters = []
-    for field in fields(matchers):
-        if patterns := getattr(matchers, field.name):
-            title = _choose_title_for_subjects(matchers) if field.name == "subjects" else field.name
+    for name, patterns in matchers.filters.items():
+        if patterns:
+            title = _choose_title_for_subjects(matchers) if name == "subjects" else name
             filters.append((title, patterns))
     return filters
 

@@ -52,11 +52,11 @@ def test_silence_form_uses_and_shows_the_readers_zone(site: ZkDashProcess, open_
     page.goto(site.url("/alerts/silences/new?clusters=nothing-*&rules=lost&reason=work&lasts=8:00"))
     preview = page.locator("#silence-preview")
     expect(preview).to_contain_text("8:00")
-    expect(preview).to_contain_text("America/New_York")
+    expect(page.locator("#silence-form")).to_contain_text("Time zone: America/New_York")
 
-    page.get_by_label("Duration").select_option("1h")
-    for month, end in (("01", "04:00"), ("07", "03:00")):
-        page.get_by_label("From (America/New_York)").fill(f"{year}-{month}-15T22:00")
+    page.get_by_text("Custom", exact=True).click()
+    for month, end in (("01", "13:00"), ("07", "12:00")):
+        page.get_by_label("From", exact=True).fill(f"{year}-{month}-15T22:00")
         expect(preview.locator("time").last).to_have_attribute("datetime", f"{year}-{month}-16T{end}:00.000Z")
 
     page.get_by_label("Recurring window").fill("02:00-04:00")
@@ -71,7 +71,9 @@ def test_silence_form_uses_and_shows_the_readers_zone(site: ZkDashProcess, open_
 def test_silence_form_says_utc_and_has_a_preview_without_javascript(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(java_script_enabled=False, timezone_id="America/New_York")
     page.goto(site.url("/alerts/silences/new?clusters=nothing-*&rules=lost"))
-    page.get_by_label("Recurring window (UTC)").fill("02:00-04:00")
+    expect(page.locator("#silence-form")).to_contain_text("Time zone: UTC")
+    page.get_by_text("Custom", exact=True).click()
+    page.get_by_label("Recurring window").fill("02:00-04:00")
     page.get_by_role("button", name="Update preview").click()
     expect(page.locator("#silence-preview")).to_contain_text("04:00:00 UTC")
 

@@ -137,7 +137,7 @@ async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser
         await page.keyboard.type("new brokers")
         await expect(page.get_by_role("link", name="More options")).to_have_attribute("href", re.compile("brokers"))
         await page.keyboard.press("Enter")
-        await expect(page.locator("#failure-a")).to_contain_text("Partly silenced")
+        await expect(page.locator("#failure-a")).to_contain_text("Rule “application unavailable” until")
         await lose(site, "a")
         assert site.platform.alerts.current.get("a").silenced_ids == {incident.id}
 

@@ -284,9 +284,10 @@ def test_forms_show_what_tags_match(root):
     def preview(selector):
         return unescape(root.get("/alerts/silences/preview", clusters=selector).text)
 
-    assert preview("env=prod").startswith("Silences 2 clusters (pay-eu and search-us), ")
-    assert preview("env=prd") == "No matching clusters (prd matches no value of env: did you mean prod?)."
-    assert "Check the tags (no cluster has the tag evn: did you mean env?)" in preview("evn!=prod")
+    assert "Silences all alerts in pay-eu and search-us." in preview("env=prod")
+    assert "prd matches no value of env: did you mean prod?" in preview("env=prd")
+    assert "No matching clusters." in preview("env=prd")
+    assert "no cluster has the tag evn: did you mean env?" in preview("evn!=prod")
     summary = " ".join(root.submit("/shares/summary", **team_form(pattern="env=*")).text.split())
     assert 'value="env=prod"' in root.get("/shares/new", of="/?q=env%3Dprod").text
     assert "(currently 3 clusters: pay-eu, pay-test, search-us, and any added later)" in summary
@@ -352,7 +353,7 @@ def test_team_sees_and_silences_only_what_has_its_tag(zkdash, zookeeper, tree):
         answer = pat.get(path)
         assert (path, answer.status, re.findall(r"us-1|payments, search|team=search", answer.text)) == (path, 200, [])
     assert "team in (payments, search)" in root.get("/alerts/routes/both").text
-    assert pat.get("/alerts/silences/preview", clusters="team=search").text.endswith("there are payments).")
+    assert "there are payments</p>" in pat.get("/alerts/silences/preview", clusters="team=search").text
 
 
 async def test_changed_tag_applies_at_once_without_a_new_session(zkdash, zookeeper, tree):

@@ -1,4 +1,4 @@
-"""What a receiver gets while one server is silenced by its name."""
+"""What a receiver gets while one server is silenced."""
 
 from __future__ import annotations
 
@@ -16,15 +16,16 @@ pytestmark = pytest.mark.zookeeper
 SERVER_RULES = ("server-down", "quorum-at-risk")
 
 
-def watch(zkdash: Callable[..., ZkDashProcess], ensemble: Ensemble, sink: HookSink, more: str = "") -> ZkDashProcess:
+def watch(zkdash: Callable[..., ZkDashProcess], ensemble: Ensemble, sink: HookSink, silenced: str) -> ZkDashProcess:
     config = (
         f"[zookeeper]\nadmin = off\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
         "[rules]\nserver_down = for 3s\nquorum_at_risk = for 3s\n"
         f"[alert:team]\nurl = {sink.url}\non = LOST, {', '.join(SERVER_RULES)}\nsend_resolved = yes\ngroup_wait = 0s\n"
+        f"[silence:patch]\nsubjects = {silenced}\nwindow = 00:00-24:00 UTC\nreason = patch\nauthor = ada\n"
     )
-    dash = zkdash(f"c={ensemble.hosts}", config=config + more).start()
+    dash = zkdash(f"c={ensemble.hosts}", config=config).start()
     dash.wait_for(lambda: dash.api("/clusters/c/ensemble")["serving"] == len(ensemble.servers), patience_s(), "all")
-    dash.wait_for(lambda: "server.1" in dash.get("/clusters/c").text, patience_s(), "the servers' names")
+    dash.wait_for(lambda: silenced in dash.get("/clusters/c").text, patience_s(), "the server's name")
     return dash
 
 
@@ -41,9 +42,8 @@ def wait_until_muted(dash: ZkDashProcess, server: ZooKeeperServer, rules: set[st
 
 def test_three_servers(own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]) -> None:
     silenced, other = own_ensemble.followers()
-    silence = f"[silence:patch]\nsubjects = server.{silenced.number}\nwindow = 00:00-24:00\nreason = patch\n"
     with HookSink().serving() as sink:
-        dash = watch(zkdash, own_ensemble, sink, silence)
+        dash = watch(zkdash, own_ensemble, sink, silenced.address)
 
         silenced.kill()
         wait_until_muted(dash, silenced, set(SERVER_RULES))
@@ -64,10 +64,12 @@ def test_three_servers(own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProce
 
 
 def test_five_servers(tmp_path: Path, zkdash: Callable[..., ZkDashProcess]) -> None:
-    with Ensemble(5, tmp_path / "five") as ensemble, HookSink().serving() as sink:
+    ensemble = Ensemble(5, tmp_path / "five", whitelist="srvr")
+    for server in ensemble.servers:
+        server.dynamic = True  # its line has its client port, so pages call it server.N
+    with ensemble, HookSink().serving() as sink:
         silenced, other, *_ = ensemble.followers()
-        silence = f"[silence:patch]\nsubjects = server.{silenced.number}\nwindow = 00:00-24:00\nreason = patch\n"
-        dash = watch(zkdash, ensemble, sink, silence)
+        dash = watch(zkdash, ensemble, sink, f"server.{silenced.number}")
 
         silenced.kill()
         wait_until_muted(dash, silenced, {"server-down"})

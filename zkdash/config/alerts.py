@@ -446,8 +446,8 @@ class SilenceConfig:
     labels: tuple[str, ...] = option("label", "", _parse_labels, form=Form.TEXT)
     """Labels of clusters: patterns, one per line. Empty: any."""
     subjects: tuple[str, ...] = option("subjects", "", values.patterns)
-    """Servers, HOST:PORT, or patterns, and exceptions after a !. Empty: any, including alerts that concern the
-    whole cluster."""
+    """Servers, as HOST:PORT or by the names that pages show, or patterns, and exceptions after a !. Empty: any,
+    including alerts that concern the whole cluster."""
     starts_at: int | None = option("starts", "", parse_time)
     """When it starts, such as 2026-01-31T22:00+01:00. Empty: when zkdash reads it."""
     ends_at: int | None = option("ends", "", parse_time)

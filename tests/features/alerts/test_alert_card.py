@@ -103,8 +103,8 @@ async def test_silenced_card_promises_only_what_is_true_of_outages(site, matcher
 
     card = await read_card(site, SERVER_DOWN)
 
-    assert "Silenced until" in card
-    assert ("Outages aren't silenced" in card) is spares_outages
+    assert "by ada: “disk”" in card
+    assert ("You'll still be notified if quorum is lost" in card) is spares_outages
     assert "Acknowledge" not in card
 
 

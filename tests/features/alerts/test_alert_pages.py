@@ -190,8 +190,8 @@ async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("silenced", "status_text", "offers_unsilence"),
     [
-        (["a"], "Unacknowledged Partly silenced by Ada", False),
-        (["b"], "Unacknowledged Partly silenced by Ada", False),
+        (["a"], "Unacknowledged Some clusters silenced by Ada", False),
+        (["b"], "Unacknowledged Some clusters silenced by Ada", False),
         (["a", "b,c"], "Silenced Silence", False),
         (["a,b,c"], "Silenced by Ada", True),
     ],
@@ -257,7 +257,7 @@ async def test_an_incident_of_several_clusters_silences_all_of_them(site: Site) 
     await until(lambda: site.platform.alerts.current.get("a").groups, what="the alert on the cluster's card")
     for page in ("/alerts", f"/alerts/incidents/{one.id}"):
         assert f"/alerts/silences/new?clusters=a%2C+b&amp;about={one.id}" in await site.text(page)
-    assert list_scopes(await open_dialog(site, "a,b", one.id))[0].startswith("clusters=a%2C+b&rules=server-down")
+    assert list_scopes(await open_dialog(site, "a,b", one.id))[0] == "clusters=a%2C+b&subjects=zk2%3A2181"
 
     of_one_path = await open_dialog(site, "a", one.id)
     assert "are still sent to their routes" in of_one_path
@@ -291,7 +291,7 @@ async def test_second_dead_server_is_sent_while_the_first_is_silenced(site: Site
 
     (delivery,) = await site.platform.alerts.deliveries(DeliveryFilter())
     assert await site.platform.alerts.find_incident_ids(delivery.id) == [second.id]
-    assert "Partly silenced" in await site.text("/alerts")
+    assert "zk2:2181 silenced" in await site.text("/alerts")
     assert "Only alerts about zk3:2181<" in await open_dialog(site, "a")
 
 
@@ -301,18 +301,18 @@ async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(
     await site.settled()
     assert site.platform.alerts.current.get("a").groups
     preview = await site.text("/alerts/silences/preview?clusters=a&reason=x")
-    assert preview.startswith("Silences 1 cluster, 0 active alerts. Alerts that also affect other clusters")
+    assert "Silences all alerts in a. Alerts that also affect other clusters" in preview
     assert "on the same servers" not in await site.text("/alerts/silences/preview?clusters=a,b&reason=x")
     whole = {("a",): False, ("a", "b"): True}
     for clusters, is_silenced in whole.items():
         await site.platform.alerts.actions.add_silence(
             SilenceDraft(Matchers(clusters), "x", "Ada", ends_at=now_ms() + 3_600_000)
         )
-        word = "Silenced" if is_silenced else "Partly silenced"
+        word = "(>Silenced|>All alerts)" if is_silenced else "own alerts"
         for page in ("/", "/clusters/a"):
 
             async def shown(page: str = page, word: str = word) -> bool:
-                return f">{word} until" in await site.text(page)
+                return bool(re.search(f"{word} until", await site.text(page)))
 
             await until(shown, what=f"{word} on {page}")
 
@@ -329,7 +329,7 @@ async def test_overview_and_alerts_agree_whether_to_acknowledge(
 
     async def read_overview_with_silence() -> str:
         html = await site.text("/")
-        return html if "Partly silenced" in html else ""
+        return html if "1 rule silenced" in html else ""
 
     overview = await until(read_overview_with_silence, what="the silence on the overview")
 
@@ -815,14 +815,14 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
         lost = await opened(site, "")
         await site.settled()
         assert site.platform.alerts.current.get("a").groups
-        assert "No notification sent" in await site.text("/")
+        assert "Nobody: no matching route" in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
         site.platform.alerts.current.set_pending_rules("a", "RuleService", (down,))
         await until(lambda: site.platform.alerts.current.get("a").expected)
         for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
             page = await site.text(path)
             assert "If this continues, oncall will be notified of “server down” at about" in page, path
-            assert "No notification sent" not in page
+            assert "Nobody: no matching route" not in page
             assert "No receivers configured" not in page
         site.platform.alerts.current.set_pending_rules("a", "RuleService", ())
         await until(lambda: not site.platform.alerts.current.get("a").expected)

@@ -94,5 +94,4 @@ async def test_window_from_the_api_or_a_link_stays_in_utc_and_pages_say_so(site:
 async def test_duration_from_a_link_is_shown_with_its_real_length(shared_site: Site) -> None:
     form = await shared_site.text("/alerts/silences/new?clusters=a&lasts=5M")
 
-    assert '<option value="5M" selected>155 d<' in form
-    assert "(after 155 d)" in form
+    assert 'value="5M" checked><span>155 d<' in form

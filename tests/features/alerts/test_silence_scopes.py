@@ -16,6 +16,7 @@ from zkdash.alerts.muting import PlanningContext
 from zkdash.alerts.outage_routes import list_routes_for_outage
 from zkdash.alerts.silences import Matchers, SilenceDraft, validate_draft
 from zkdash.common.events import Severity
+from zkdash.common.sentences import Sentence
 from zkdash.features.alerts.silence_scopes import list_scopes
 from zkdash.features.alerts.silences import SilenceForm
 
@@ -64,6 +65,12 @@ def test_silence_covers_only_the_problem(
     matchers = next(list_scopes(firing, chosen_ids=[each.id for each in chosen])).matchers
 
     assert list(filter(matchers.matches_problem, [*quiet, *heard, *OUTAGES, alert("suspended")])) == quiet
+
+
+def test_dead_server_is_silenced_by_its_address_alone_if_the_cause_of_the_risk_is_known() -> None:
+    at_risk = replace(AT_RISK, reason_phrases=Sentence((), "prod", servers=(("zk1:2181", "zk1"),)).to_json())
+
+    assert [scope.matchers for scope in list_scopes([at_risk, ZK1])] == [Matchers(subjects=("zk1:2181",))]
 
 
 @pytest.mark.parametrize("outage", [*OUTAGES, alert("suspended")], ids=lambda outage: outage.rule)

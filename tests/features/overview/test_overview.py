@@ -127,7 +127,7 @@ async def test_silenced_cluster_that_is_down_is_not_of_low_priority(site):
     await site.platform.alerts.actions.add_silence(draft)
 
     async def is_silenced():
-        return "Silenced until" in read_card(await site.text("/"), "b")
+        return "Silenced All alerts until" in read_card(await site.text("/"), "b")
 
     await until(is_silenced, what="the silence")
     assert "trouble--down" in find_card(await site.text("/"), "b")

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from tests.support.builders.verdicts import view_of
 from tests.support.website.site import Site
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.common.spans import HOUR_MS
 from zkdash.zookeeper.states import AuthFailed
 
@@ -35,13 +38,19 @@ async def set_servers(site: Site, name: str, states: str) -> None:
     await site.settled()
 
 
-async def report_server(site: Site, name: str, rule: str, subject: str, severity: Severity | None) -> None:
+async def report_server(
+    site: Site, name: str, rule: str, subject: str, severity: Severity | None, *, caused_by: str = ""
+) -> None:
     """Let a rule fire or, without a severity, resolve."""
     cause = Cause.FIRING if severity else Cause.RESOLVED
     reason = f"{subject} is refusing connections" if subject else "2 of 3 serving"
-    site.platform.events.record(
-        Observation(name, now_ms(), EventKind.RULE, cause, reason=reason, rule=rule, subject=subject, severity=severity)
+    observation = Observation(
+        name, now_ms(), EventKind.RULE, cause, reason=reason, rule=rule, subject=subject, severity=severity
     )
+    if caused_by:
+        sentence = Sentence(to_phrases(reason), name, servers=((caused_by, caused_by),))
+        observation = replace(observation, reason_phrases=sentence.to_json())
+    site.platform.events.record(observation)
     await site.settled()
 
 

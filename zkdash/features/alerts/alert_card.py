@@ -12,13 +12,13 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.silences import find_silences_of_incident
 from zkdash.alerts.wording import describe_known_impact, describe_observation, find_advice
 from zkdash.apps.application import ApplicationStatus
-from zkdash.common.clock import now_ms
 from zkdash.common.events import explain
 from zkdash.common.storable import is_shortened
 from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.failures import FirstStep
 from zkdash.ensemble.names import add_server_ids
+from zkdash.features.clusters.server_summary import choose_server_step
 from zkdash.features.clusters.verdict import find_step_for_servers
 from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import CauseGroup
@@ -27,9 +27,8 @@ from zkdash.status.wording import describe_zookeeper, name_problem
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.applications import find_application, summarize_problems
 from zkdash.web.components.cluster_status import ServerMark, list_server_marks
-from zkdash.web.components.notified import AlertSummary, redact_alert_summary
+from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_silences
 from zkdash.web.components.open_alerts import is_silenced, is_wholly_silenced, list_alerts_to_acknowledge
-from zkdash.web.components.silenced import is_outage_sent
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import choose_alert_symbol, choose_cluster_symbol, explain_incident, name_incident
 
@@ -49,8 +48,6 @@ class AlertCard:
     to_acknowledge: Sequence[Incident]
     """The most significant comes first."""
     silencing: AlertSummary
-    is_outage_unsilenced: bool
-    """Whether this alert is silenced, but an outage of its cluster would be sent."""
     condition: ClusterCondition | None = None
     marks: Sequence[ServerMark] = ()
     application: ApplicationStatus | None = None
@@ -81,7 +78,7 @@ def build_alert_card(
     if not visible.policy.server_context or not _is_named_after(condition, alert):
         return card
 
-    server_step = find_connection_step(cluster, condition.ensemble)
+    server_step = find_connection_step(cluster, condition.ensemble) or _find_step_for_own_server(condition, alert)
     server_step = server_step or find_step_for_servers(dashboard, cluster, condition, AlertSummary((problem,)))
     description = describe_zookeeper(condition)
     return replace(
@@ -96,6 +93,14 @@ def build_alert_card(
         condition=condition,
         marks=list_server_marks(condition.ensemble),
     )
+
+
+def _find_step_for_own_server(condition: ClusterCondition, alert: Incident) -> FirstStep | None:
+    """While the ensemble serves, an alert about one server doesn't send its reader to another."""
+    server = next((server for server in condition.ensemble.servers if server.name == alert.subject), None)
+    if server is None or condition.is_lost or condition.maintenance:
+        return None
+    return choose_server_step(condition.ensemble, server)
 
 
 def describe_what_was_seen(alert: Incident, name_by_address: Mapping[str, str]) -> str:
@@ -138,7 +143,6 @@ def _describe_alert(
         step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],
         silencing=silencing,
-        is_outage_unsilenced=silencing.is_silenced and is_outage_sent(visible.unfiltered, alert.cluster),
     )
 
 
@@ -149,8 +153,6 @@ def _find_silencing(visible: Visible, alert: Incident) -> AlertSummary:
         return AlertSummary()
 
     current = dashboard.alerts.current.get(alert.cluster)
-    covering = find_silences_of_incident(current.partial_silences, alert, dashboard.alerts.names)
-    matching = (silence for silence in current.partial_silences if silence.matchers.matches_problem(alert))
-    silence = current.silence or next(iter(covering), None) or next(matching, None)
-    until = silence.until(now_ms()) if silence else None
-    return redact_alert_summary(AlertSummary(silence=silence, silenced_until=until), visible.reader)
+    covering = find_silences_of_incident(current.active_silences, alert, dashboard.alerts.names)
+    matching = [silence for silence in current.active_silences if silence.matchers.matches_problem(alert)]
+    return redact_alert_summary(summarize_silences(dashboard, alert.cluster, covering or matching), visible.reader)

@@ -56,7 +56,9 @@ async def render_alert_page(
     group = await _find_group(alerts, incident)
     problem = keep_simultaneous(group, incident)
     name_by_address = name_servers_of_alerts(dashboard, [incident])
-    notifications = await read_or_none(dashboard, read_notification_history(alerts, problem.incidents, problem))
+    notifications = await read_or_none(
+        dashboard, read_notification_history(alerts, problem.incidents, problem, about=incident)
+    )
     since = incident.opened_at - _EARLIER_INCIDENTS_WITHIN_MS
     no_earlier_words = await read_or_none(
         dashboard, vouch_for_time(visible, incident.cluster, since, incident.began_at)

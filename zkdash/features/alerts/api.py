@@ -25,6 +25,7 @@ from zkdash.features.alerts import incidents as incident_pages
 from zkdash.features.alerts import routes as route_pages
 from zkdash.features.alerts.routes import PREVIEW_LOCK, PREVIEW_SPANS_MS, Preview
 from zkdash.features.alerts.silence_schedule import MAX_WINDOW_LENGTH, parse_extension_ms, parse_schedule
+from zkdash.features.alerts.silence_subjects import list_warnings
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.api import Fields, Id, Keywords, Limit, Time, alert_action, get, read_limit
@@ -206,7 +207,8 @@ class MatchersJson(Fields):
     rules: Names of rules such as lost, or shell patterns such as server-*. Empty: all.
     severities: Severities: critical, warning or info. Empty: all.
     labels: Labels of clusters, or shell patterns. Empty: all.
-    subjects: Servers as host:port, or shell patterns; (none) matches incidents without a subject. Empty: all.
+    subjects: Servers as host:port or by the names that pages show, applications, znodes, or shell patterns. A server
+        includes what it causes, such as quorum-at-risk. (none) matches incidents without a subject. Empty: all.
     """
 
     clusters: Patterns
@@ -253,6 +255,15 @@ class SilenceDetails(SilenceJson):
     """
 
     muted: list[IncidentJson]
+
+
+class CreatedSilence(SilenceJson):
+    """A new silence. The names of servers are replaced by their addresses.
+
+    warnings: A message for each cluster, rule or subject that matches nothing now.
+    """
+
+    warnings: list[str]
 
 
 class DraftMatchers(MatchersJson, optional=("clusters", "rules", "severities", "labels", "subjects")):
@@ -567,7 +578,7 @@ async def get_silence(request: web.Request) -> SilenceDetails:
 
 
 @alert_action(
-    "POST", "/api/v1/silences", body=SilenceDraftJson, response_type=SilenceJson, success_status=HTTPStatus.CREATED
+    "POST", "/api/v1/silences", body=SilenceDraftJson, response_type=CreatedSilence, success_status=HTTPStatus.CREATED
 )
 async def add_silence(request: web.Request) -> web.Response:
     """Create a silence."""
@@ -585,7 +596,13 @@ async def add_silence(request: web.Request) -> web.Response:
 
     silence = await _run_action(silences.save_draft(request, draft), error_field="silence")
     await silences.audit_silence(request, "silence-create", silence, silence.author)
-    response = json_response(_silence_to_json(silence), status=201)
+    warnings = list_warnings(visible_to(request), silence.matchers)
+    response = json_response(
+        CreatedSilence.from_object(
+            silence, state=silence_state(silence, now_ms()), maintenance=silence.is_maintenance, warnings=warnings
+        ),
+        status=201,
+    )
     response.headers["Location"] = url_for(f"/api/v1/silences/{silence.id}")
     return response
 

@@ -25,6 +25,7 @@ from zkdash.config.rules import ZNODE_RULE
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_failing_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
+from zkdash.rules.catalog import is_about_data
 from zkdash.status.wording import name_problem
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.wording import is_momentary
@@ -46,6 +47,7 @@ from zkdash.web.components.open_alerts import (
     needs_acknowledgement,
 )
 from zkdash.web.components.page_filter import PageFilter, is_found_as_words, parse_page_filter
+from zkdash.web.components.silenced import describe_silenced
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
@@ -111,6 +113,15 @@ class IncidentRow:
         if self.group.first.is_open:
             return 0
         return sum(incident.is_open and not is_momentary(incident.rule) for incident in self.group.incidents)
+
+    @property
+    def silenced_part(self) -> str:
+        """What its silence mutes, if that isn't all of it: "zk1 silenced"."""
+        if self.silence is None or self.silence.matchers.matches_every_problem:
+            return "Some clusters silenced"
+        servers = [each.subject for each in self.group.incidents if each.subject and not is_about_data(each.rule)]
+        names = {address: self.server_names.get(address, address) for address in servers}
+        return describe_silenced([self.silence.matchers], names).brief
 
     @property
     def can_unsilence(self) -> bool:

@@ -14,9 +14,10 @@ from zkdash.alerts.silences import Matchers
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import listed
-from zkdash.ensemble.names import name_servers
+from zkdash.ensemble.names import name_servers_briefly
 from zkdash.features.alerts.silence_schedule import DEFAULT_DURATION
 from zkdash.features.alerts.silence_scopes import Scope, is_outage, list_scopes
+from zkdash.features.alerts.silence_subjects import list_offered_servers
 from zkdash.rules.catalog import is_about_data
 from zkdash.web.components.silenced import is_outage_sent
 from zkdash.web.core.query import parse_id
@@ -28,6 +29,7 @@ _SCOPE_FIELDS = ("clusters", "rules", "severities", "subjects")
 _DURATIONS_MS = parse_spans_ms("30m", "2h")
 _MAX_PROBLEMS = 3
 _MAX_NAMED = 3
+_RULES_OF_SERVERS = "server down, restarted, no fault tolerance left…"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,27 @@ class Choice:
     subjects: str
     rules: str
     scope: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutageOutlook:
+    """What the choices say about an outage of the clusters."""
+
+    is_ongoing: bool
+    is_sent: bool
+    is_standalone: bool
+    leaves_out_paths: bool
+
+
+def assess_outage(visible: Visible, clusters: Sequence[str]) -> OutageOutlook:
+    lookup = visible.alerts.names_of_clusters
+    names = set(clusters)
+    return OutageOutlook(
+        is_ongoing=is_outage(_list_alerts(visible, clusters)),
+        is_sent=all(is_outage_sent(visible.unfiltered, name) for name in clusters),
+        is_standalone=bool(clusters) and all(map(lookup.has_single_server, clusters)),
+        leaves_out_paths=not all(names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in clusters),
+    )
 
 
 def apply_scope(typed: Mapping[str, str]) -> dict[str, str]:
@@ -54,6 +77,16 @@ def list_choices(visible: Visible, clusters: Sequence[str], about: str) -> list[
         show_subject=lambda alert: visible.alerts.reader.redact_incident(alert).subject,
     )
     return [_to_choice(visible, scope, clusters) for scope in islice(scopes, _MAX_PROBLEMS if about else 0)]
+
+
+def _list_server_choices(visible: Visible, clusters: Sequence[str], subjects: Sequence[str]) -> list[Choice]:
+    """Return the choice of the servers that a link names, whether anything is firing or not."""
+    servers = [server for server in list_offered_servers(visible, clusters) if server.is_among(subjects)]
+    if not servers:
+        return []
+    matchers = Matchers(clusters=tuple(clusters), subjects=tuple(server.pattern for server in servers))
+    names = listed([server.mark.brief_name for server in servers], _MAX_NAMED)
+    return [Choice(subjects=names, rules=_RULES_OF_SERVERS, scope=_encode_scope(matchers))]
 
 
 def _list_alerts(visible: Visible, clusters: Sequence[str]) -> list[Incident]:
@@ -76,10 +109,10 @@ def _to_choice(visible: Visible, scope: Scope, clusters: Sequence[str]) -> Choic
     server_names: dict[str, str] = {}
     for name in matchers.clusters:
         if status := visible.unfiltered.ensemble.latest(name):
-            server_names |= name_servers(status)
+            server_names |= name_servers_briefly(status)
     return Choice(
         subjects=listed(list(dict.fromkeys(server_names.get(each, each) for each in scope.subjects)), _MAX_NAMED),
-        rules=", ".join(map(format_rule_name, matchers.rules)),
+        rules=", ".join(map(format_rule_name, matchers.rules)) or _RULES_OF_SERVERS,
         scope=_encode_scope(matchers),
     )
 
@@ -88,23 +121,22 @@ def _encode_scope(matchers: Matchers) -> str:
     return urlencode({name: ", ".join(getattr(matchers, name)) for name in _SCOPE_FIELDS if getattr(matchers, name)})
 
 
-def render_dialog(request: web.Request, clusters: Sequence[str], typed: Mapping[str, str]) -> web.Response:
-    """Render the dialog for clusters that the user operates."""
+def render_dialog(
+    request: web.Request, clusters: Sequence[str], typed: Mapping[str, str], servers: Sequence[str]
+) -> web.Response:
+    """Render the dialog for clusters that the user operates, and for the `servers` that its link names."""
     visible = visible_to(request)
-    lookup = visible.alerts.names_of_clusters
     current_url = urlsplit(request.headers.get("HX-Current-URL", ""))
     now = now_ms()
     return render(
         request,
         "alerts/_silence_now.html",
         clusters=clusters,
-        choices=list_choices(visible, clusters, typed["about"]),
+        choices=_list_server_choices(visible, clusters, servers) or list_choices(visible, clusters, typed["about"]),
         everything=_encode_scope(Matchers(clusters=tuple(clusters))),
         is_about_problem=bool(typed["about"]),
-        is_outage=is_outage(_list_alerts(visible, clusters)),
-        is_standalone=all(map(lookup.has_single_server, clusters)),
-        hears_of_outage=all(is_outage_sent(visible.unfiltered, name) for name in clusters),
-        leaves_out_paths=not all(set(clusters).issuperset(lookup.clusters_on_same_ensemble(name)) for name in clusters),
+        is_about_server=bool(servers),
+        outage=assess_outage(visible, clusters),
         ends={name: now + duration_ms for name, duration_ms in _DURATIONS_MS.items()},
         lasts=DEFAULT_DURATION,
         name=typed["by"],

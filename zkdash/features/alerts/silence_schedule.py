@@ -21,7 +21,9 @@ DEFAULT_DURATION = "2h"
 MAX_WINDOW_LENGTH = 200
 EXTENSION_CHOICES = format_spans(("30m", "1h", "2h", "4h", "8h", "1d", "7d"))
 _UNTIL_MORNING = "8:00"
-_DURATION_CHOICES = format_spans(("30m", "1h", "2h", "4h", "8h", "1d", "3d", "7d")) | {_UNTIL_MORNING: "until 8:00"}
+_DURATION_CHOICES = format_spans(("30m", "2h")) | {_UNTIL_MORNING: "Until 8:00"}
+_CUSTOM = "custom"
+CUSTOM_FIELDS = ("starts_at", "ends_at", "window")
 _MAX_DURATION_S = 366 * 86_400
 _MAX_TIME_LENGTH = 40
 
@@ -152,10 +154,17 @@ def next_morning(after: int, zone_name: str) -> int:
 
 def list_duration_choices(chosen: str) -> dict[str, str]:
     """Return the labels of the form's durations. One from a link is added with its real length: 5M is "155 d"."""
-    if chosen in _DURATION_CHOICES:
-        return _DURATION_CHOICES
-    try:
-        label = format_duration(parse_duration_ms(chosen))
-    except ValueError:
-        label = chosen[:_MAX_TIME_LENGTH]
-    return _DURATION_CHOICES | {chosen: label}
+    choices = dict(_DURATION_CHOICES)
+    if chosen not in choices:
+        try:
+            choices[chosen] = format_duration(parse_duration_ms(chosen))
+        except ValueError:
+            choices[chosen] = chosen[:_MAX_TIME_LENGTH]
+    return choices | {_CUSTOM: "Custom"}
+
+
+def apply_duration(typed: Mapping[str, str]) -> dict[str, str]:
+    """Return the fields of the form without the custom times that it hides. Links and scripts send no `duration`."""
+    if typed["duration"] in ("", _CUSTOM):
+        return dict(typed)
+    return {**typed, **dict.fromkeys(CUSTOM_FIELDS, ""), "lasts": typed["duration"]}

@@ -80,6 +80,10 @@ def _build_scope(
     covered = [*main, *(alert for alert in alerts if alert not in main and _belongs_to(alert, main))]
 
     patterns = list(subject_by_pattern)
+    are_causes_known = all(alert.subject or alert.caused_by for alert in covered)
+    if main[0].rule == SERVER_DOWN and are_causes_known:
+        return Scope(tuple(covered), tuple(subject_by_pattern.values()), Matchers(subjects=tuple(patterns)))
+
     if patterns and not all(alert.subject for alert in covered):
         patterns.append(NO_SUBJECT)
     if len(patterns) > MAX_PATTERNS or len(", ".join(patterns)) > MAX_LIST_LENGTH:
@@ -105,16 +109,21 @@ def _belongs_to(alert: Incident, main: Sequence[Incident]) -> bool:
 
 
 def _to_pattern(alert: Incident, shown_subject: str) -> str:
-    """Return a pattern for an alert's subject that a form can carry. One that is too long only has its start."""
+    pattern = to_pattern(shown_subject)
+    return pattern if shown_subject == alert.subject or pattern.endswith("*") else f"{pattern} *"
+
+
+def to_pattern(subject: str) -> str:
+    """Return a pattern for a subject that a form can carry. One that is too long only has its start."""
     pattern = ""
-    for position, character in enumerate(shown_subject, start=1):
+    for position, character in enumerate(subject, start=1):
         if not character.isprintable():
             part = "?"
-        elif character == "," or (character == " " and position == len(shown_subject)):
+        elif character == "," or (character == " " and position == len(subject)):
             part = f"[{character}]"
         else:
             part = glob.escape(character)
         if len(pattern + part) > MAX_PATTERN_LENGTH - 2:
             return f"{pattern}*"
         pattern += part
-    return pattern if shown_subject == alert.subject else f"{pattern} *"
+    return pattern

@@ -11,13 +11,14 @@ from functools import partial
 from typing import Any
 
 from aiohttp import web
-from markupsafe import Markup, escape
+from markupsafe import Markup
 
 from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import (
     MAX_PATTERN_LENGTH,
     MAX_PATTERNS,
     MAX_TEXT_LENGTH,
+    NO_SUBJECT,
     Matchers,
     Silence,
     SilenceDraft,
@@ -33,26 +34,35 @@ from zkdash.features.alerts.cluster_picker import (
     PICKER_FIELDS,
     apply_choice,
     build_picker,
-    describe_unmatched,
     read_form_with_picker,
 )
 from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
 from zkdash.features.alerts.maintenance_times import to_time_fields
-from zkdash.features.alerts.silence_dialog import apply_scope, list_choices, render_dialog
+from zkdash.features.alerts.silence_dialog import apply_scope, assess_outage, list_choices, render_dialog
+from zkdash.features.alerts.silence_preview import preview_silence
 from zkdash.features.alerts.silence_schedule import (
+    CUSTOM_FIELDS,
     DEFAULT_DURATION,
     EXTENSION_CHOICES,
     SCHEDULE_FIELDS,
     Schedule,
+    apply_duration,
     list_duration_choices,
     parse_extension_ms,
     parse_form_schedule,
 )
 from zkdash.features.alerts.silence_scopes import MAX_LIST_LENGTH
+from zkdash.features.alerts.silence_subjects import (
+    describe_unmatched_filters,
+    list_covered_clusters,
+    list_offered_servers,
+    list_warnings,
+    name_covered_servers,
+    replace_server_names,
+)
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.name_changes import NameChanges
-from zkdash.web.components.notified import preview_silence
 from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.failures import describe_store_error
@@ -80,12 +90,18 @@ _FORM_FIELDS = (
     "back",
     "about",
     "scope",
+    "what",
+    "servers",
+    "duration",
+    "part",
 )
-_ADVANCED_FIELDS = ("rules", "severities", "subjects", "labels", "starts_at", "ends_at", "window")
+_LIST_FIELDS = (*MATCHER_FIELDS, "servers")
+_MORE_FILTERS = ("rules", "severities", "subjects")
 """The fields in the collapsible part of the form, which is open if one of them is used."""
 _SEPARATOR = re.compile(r"(?<!\[),|,(?!\])")
 """A comma, except in "[,]", which is how a pattern matches one."""
 JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by", *_MAINTENANCE_FIELDS)
+_CHOOSE_SERVER = "Select at least one server."
 UNWRITABLE_DATABASE = (
     "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
 )
@@ -109,6 +125,7 @@ async def list_silences(request: web.Request) -> web.Response:
         tabs=tabs,
         now=now,
         may_change=may_change,
+        list_unmatched=partial(describe_unmatched_filters, visible_to(request)),
         name_changes=NameChanges(request),
     )
 
@@ -123,7 +140,7 @@ async def render_silence(request: web.Request, silence: Silence) -> web.Response
         "alerts/silence.html",
         silence=silence,
         muted=await render_muted_alerts(request, silence),
-        unmatched=describe_unmatched(silence.matchers.clusters, visible_to(request).clusters.identities()),
+        unmatched=list_warnings(visible_to(request), silence.matchers),
         is_over=silence.is_over(now_ms()),
         extensions=EXTENSION_CHOICES,
         may_change=may_change_silence(request, silence),
@@ -138,7 +155,7 @@ async def render_muted_alerts(request: web.Request, silence: Silence) -> Markup:
 
 
 async def show_form(request: web.Request) -> web.Response:
-    """GET /alerts/silences/new?clusters=&rules=&about=…: the form, filled in from the URL.
+    """GET /alerts/silences/new?clusters=&servers=&rules=&about=…: the form, filled in from the URL.
 
     htmx gets the dialog, or nothing if that can't show what the link says.
     """
@@ -157,7 +174,9 @@ async def show_form(request: web.Request) -> web.Response:
     has_other_filters = any(form.typed[name] for name in MATCHER_FIELDS if name != "clusters")
     fits_dialog = not has_other_filters and all(visible.clusters.get(name) and can_operate(name) for name in clusters)
     if is_partial(request):
-        return render_dialog(request, clusters, form.typed) if fits_dialog else web.Response(content_type="text/html")
+        if not fits_dialog:
+            return web.Response(content_type="text/html")
+        return render_dialog(request, clusters, form.typed, form.chosen_servers)
 
     if fits_dialog and (choices := list_choices(visible, clusters, form.typed["about"])):
         form.typed = apply_scope(form.typed | {"scope": choices[0].scope})
@@ -187,11 +206,23 @@ def _url_of_maintenance_form(form: SilenceForm) -> str:
 
 def _read_form_from_url(request: web.Request) -> SilenceForm:
     query = Query(request, _FORM_FIELDS)
-    typed = {name: query.text(name) for name in _FORM_FIELDS if name not in MATCHER_FIELDS}
-    lists = {name: ", ".join(_split_patterns(",".join(query.fields().get(name, ())))) for name in MATCHER_FIELDS}
+    typed = {name: query.text(name) for name in _FORM_FIELDS if name not in _LIST_FIELDS}
+    lists = {name: ", ".join(_split_patterns(",".join(query.fields().get(name, ())))) for name in _LIST_FIELDS}
     if has_tag_syntax(lists["clusters"]):
         lists["clusters"] = ", ".join(query.fields()["clusters"])  # a regular expression may contain a comma
-    return SilenceForm(apply_scope(apply_choice(typed | lists)))
+    return _to_form(apply_choice(typed | lists))
+
+
+def _to_form(typed: Mapping[str, str]) -> SilenceForm:
+    """Browsers also send the fields that a form hides. Links and scripts send neither `what` nor `duration`."""
+    typed = apply_duration(apply_scope(typed))
+    if typed["duration"] and not typed["what"]:  # the form can no longer offer the servers that were chosen
+        typed["what"] = "servers"
+    if typed["what"] and typed["choose"] != "pattern":
+        typed["labels"] = ""
+    if typed["what"] == "everything":
+        typed["servers"] = ""
+    return SilenceForm(typed)
 
 
 def _split_patterns(text: str) -> list[str]:
@@ -201,6 +232,9 @@ def _split_patterns(text: str) -> list[str]:
 async def _render_form(request: web.Request, form: SilenceForm, *, error_status: int = 400) -> web.Response:
     """Return the form with the entered values and their errors."""
     form.typed["lasts"] = form.typed["lasts"] or DEFAULT_DURATION
+    if form.typed["labels"]:
+        form.typed["choose"] = "pattern"
+    what = _render_what(request, form)
     return render(
         request,
         "alerts/silence_new.html",
@@ -208,16 +242,36 @@ async def _render_form(request: web.Request, form: SilenceForm, *, error_status:
         form=form,
         picker=build_picker(request, form.typed, form.problems),
         severities=list(Severity),
-        lasts=list_duration_choices(form.typed["lasts"]),
+        what=what,
+        durations=list_duration_choices(form.typed["lasts"]),
         preview=await _render_preview(request, form),
-        more=any(form.typed[name] or name in form.problems for name in _ADVANCED_FIELDS),
+        back=safe_return_url(form.typed["back"]) if form.typed["back"] else url_for("/alerts/silences"),
     )
+
+
+def _render_what(request: web.Request, form: SilenceForm) -> Markup:
+    """Render the choice between servers and everything. Servers among a link's subjects move to their checkboxes."""
+    visible = visible_to(request)
+    matchers = form.parse_matchers()
+    clusters = list_covered_clusters(visible, matchers) if matchers.clusters or matchers.labels else []
+    servers = list_offered_servers(visible, clusters)
+    if not form.typed["what"]:
+        offered = [subject for subject in matchers.subjects if any(each.is_among([subject]) for each in servers)]
+        if NO_SUBJECT in matchers.subjects:  # it may well mute an outage
+            offered = []
+        form.typed["what"] = "servers" if offered else "everything"
+        form.typed["servers"] = ", ".join(offered)
+        if matchers.subjects:
+            form.typed["subjects"] = ", ".join(subject for subject in matchers.subjects if subject not in offered)
+
+    outage = assess_outage(visible, clusters)
+    return fragment("alerts/_silence_what.html", form=form, clusters=clusters, servers=servers, outage=outage)
 
 
 async def create_silence(request: web.Request) -> web.Response:
     """POST /alerts/silences"""
     person = require_person(request)
-    form = SilenceForm(apply_scope(await read_form_with_picker(request, _FORM_FIELDS)))
+    form = _to_form(await read_form_with_picker(request, _FORM_FIELDS))
     by = forms.determine_actor(request, person, form.typed, form.problems)
     draft = form.to_draft(by)
     if draft is None:
@@ -243,27 +297,33 @@ async def create_silence(request: web.Request) -> web.Response:
 
 
 async def show_preview(request: web.Request) -> web.Response:
-    """GET /alerts/silences/preview?clusters=&…: what the form would silence, and when"""
-    preview = await _render_preview(request, _read_form_from_url(request))
-    return web.Response(text=preview, content_type="text/html")
+    """GET /alerts/silences/preview?clusters=&…: what the form would silence, and when; with part=what, its servers"""
+    form = _read_form_from_url(request)
+    text = _render_what(request, form) if form.typed["part"] == "what" else await _render_preview(request, form)
+    return web.Response(text=text, content_type="text/html")
 
 
 async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
-    matches = escape(form.describe_matches(request))
-    matchers = form.parse_matchers()
-    unmatched = describe_unmatched(matchers.clusters, visible_to(request).clusters.identities())
-    if unmatched and not matchers.selector.has_tags:  # `matches` already names unknown tags
-        matches = fragment("alerts/_unmatched.html", unmatched=unmatched) + matches
-    if not any(form.typed[name] for name in SCHEDULE_FIELDS):
-        return matches
-
     now = now_ms()
     problems: dict[str, str] = {}
-    schedule = parse_form_schedule(form.typed, problems)
-    # This may have to check every minute of a week.
-    period = None if problems else await asyncio.to_thread(schedule.find_first_period, now)
-    return matches + fragment(
-        "alerts/_silence_schedule.html", schedule=schedule, period=period, problems=problems, now=now
+    schedule = period = None
+    if any(form.typed[name] for name in SCHEDULE_FIELDS):
+        schedule = parse_form_schedule(form.typed, problems)
+    if problems:
+        schedule = None
+    elif schedule is not None:
+        period = await asyncio.to_thread(schedule.find_first_period, now)  # it may check every minute of a week
+
+    matchers = form.parse_matchers()
+    preview = None
+    if form.has_unreadable_clusters:
+        problems["clusters"] = form.problems.get("clusters", "")
+    elif form.lacks_servers:
+        problems["servers"] = _CHOOSE_SERVER
+    elif not matchers.is_empty:
+        preview = preview_silence(visible_to(request), matchers)
+    return fragment(
+        "alerts/_silence_preview.html", preview=preview, schedule=schedule, period=period, problems=problems, now=now
     )
 
 
@@ -349,10 +409,29 @@ class SilenceForm:
         """Whether the matchers lack what was entered for clusters, and would therefore match all."""
         return not self.parse_matchers().clusters and bool(self.typed["clusters"].strip(", "))
 
+    @property
+    def chosen_servers(self) -> list[str]:
+        return _split_patterns(self.typed["servers"])
+
+    @property
+    def lacks_servers(self) -> bool:
+        """Whether the matchers lack the servers that the user meant to choose, and would therefore match all."""
+        return self.typed["what"] == "servers" and not self.chosen_servers
+
+    @property
+    def has_custom_times(self) -> bool:
+        return self.typed["duration"] == "custom" or any(self.typed[name] for name in CUSTOM_FIELDS)
+
+    @property
+    def has_more_filters(self) -> bool:
+        return any(self.typed[name] or name in self.problems for name in _MORE_FILTERS)
+
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""
         matchers = self.parse_matchers()
         self.check_matchers(matchers)
+        if self.lacks_servers:
+            self.problems["servers"] = _CHOOSE_SERVER
         if self.typed["maintenance"] not in ("yes", "no", ""):
             self.problems["maintenance"] = "maintenance must be yes or no."
 
@@ -369,20 +448,13 @@ class SilenceForm:
         if self.is_everything and not matchers.is_empty and self.typed["everything"] != "yes":
             self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
 
-    def describe_matches(self, request: web.Request) -> str:
-        """Describe the current matches of the entered filters in a sentence, or return "" without filters."""
-        matchers = self.parse_matchers()
-        if self.has_unreadable_clusters:
-            return self.problems.get("clusters", "")
-        if matchers.is_empty:
-            return ""
-        return preview_silence(matchers, visible_to(request).clusters, request.app[ZKDASH])
-
     def parse_matchers(self) -> Matchers:
-        return Matchers(**{name: self._parse_patterns(name) for name in MATCHER_FIELDS})
+        return Matchers(**{name: self._parse_patterns(name) for name in MATCHER_FIELDS}, covers_consequences=True)
 
     def _parse_patterns(self, name: str) -> tuple[str, ...]:
         text = read_text_field(self.typed, name, MAX_LIST_LENGTH, self.problems)
+        if name == "subjects":
+            text = f"{read_text_field(self.typed, 'servers', MAX_LIST_LENGTH, self.problems)},{text}"
         if name == "clusters":
             patterns = read_selector_field(text, name, self.problems)
         else:
@@ -398,9 +470,11 @@ async def save_draft(request: web.Request, draft: SilenceDraft) -> Silence:
 
 
 def make_lasting(request: web.Request, draft: SilenceDraft) -> SilenceDraft:
-    """Return a draft whose clusters are the same once a former name is gone."""
-    clusters = exclude_present_names(draft.matchers.clusters, visible_to(request).clusters.identities())
-    return replace(draft, matchers=replace(draft.matchers, clusters=clusters))
+    """Return a draft whose clusters are the same once a former name is gone, and that has its servers' addresses."""
+    visible = visible_to(request)
+    matchers = replace_server_names(draft.matchers, name_covered_servers(visible, draft.matchers))
+    clusters = exclude_present_names(matchers.clusters, visible.clusters.identities())
+    return replace(draft, matchers=replace(matchers, clusters=clusters))
 
 
 def parse_draft(
@@ -466,7 +540,7 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))
 
-    matchers = Matchers(**patterns_by_field)
+    matchers = Matchers(**patterns_by_field, covers_consequences=True)
     if matchers.is_empty and not errors:
         errors["matchers"] = 'matchers is empty: choose what to silence; {"clusters": ["*"]} matches every cluster.'
     return matchers

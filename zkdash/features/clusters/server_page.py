@@ -35,7 +35,9 @@ from zkdash.features.clusters.server_summary import (
 )
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.history.state_log import ServerStateLog
+from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_silences
 from zkdash.web.components.numbers import CONNECTIONS, LATENCY, OUTSTANDING, REQUESTS, ZNODES
+from zkdash.web.components.silenced import list_silenced_servers, mutes_absence, name_servers_of_cluster
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.elements import FIGURES_INTERVAL_S, render_again
 from zkdash.web.core.failures import redact_store_error
@@ -44,7 +46,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import url_for_server
-from zkdash.web.core.visibility import require_cluster, visible_to
+from zkdash.web.core.visibility import Visible, require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
 
 FSYNC = "fsynctime"
@@ -105,6 +107,9 @@ async def show_server(request: web.Request) -> web.Response:
         summary=summary,
         step=None if summary.is_serving else _choose_step(request, cluster, ensemble, server),
         alert=choose_server_alert(alerts, server.name),
+        silencing=_find_silencing(visible_to(request), cluster.name, server.name),
+        paths=visible_to(request).clusters.clusters_on_same_ensemble(cluster.name) or [cluster.name],
+        is_standalone=dashboard.alerts.names.has_single_server(cluster.name),
         charts=charts,
         chart_query=query,
         lanes=lanes,
@@ -143,6 +148,18 @@ async def _read_changes(log: ServerStateLog, cluster: str, server: str, until: i
         changes.append(change)
         until = change.at - 1
     return changes
+
+
+def _find_silencing(visible: Visible, cluster: str, server: str) -> AlertSummary:
+    """Return a summary that has only the silence that mutes this server's absence, if there is one."""
+    dashboard = visible.unfiltered
+    name = name_servers_of_cluster(dashboard, cluster).get(server, server)
+    silences = [
+        silence
+        for silence in dashboard.alerts.current.get(cluster).active_silences
+        if mutes_absence(silence.matchers) and list_silenced_servers(silence.matchers, {server: name})
+    ]
+    return redact_alert_summary(summarize_silences(dashboard, cluster, silences), visible.reader)
 
 
 def _choose_step(

@@ -80,11 +80,17 @@ def sort_by_time(entries: Iterable[Entry]) -> list[Entry]:
 
 
 async def read_notification_history(
-    alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup, *, began_at: int = 0
+    alerts: VisibleAlerts,
+    incidents: Sequence[Incident],
+    group: IncidentGroup,
+    *,
+    began_at: int = 0,
+    about: Incident | None = None,
 ) -> NotificationHistory:
     """Return who was notified of incidents, who will be for their `group`, and who wasn't. Raises StoreUnavailable.
 
     What was sent before the problem `began_at` (UTC ms) was about something else, so it isn't its first message.
+    On the page `about` one alert, only the silences that muted this one are listed.
     """
     if not alerts.reader.policy.receivers:
         return NotificationHistory()
@@ -110,7 +116,7 @@ async def read_notification_history(
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell", text=text))
         first_sent_at = None
     escalation = find_visible_escalation(alerts, group, records.notifications)
-    return NotificationHistory(deliveries, entries + _list_silence_entries(records), escalation, first_sent_at)
+    return NotificationHistory(deliveries, entries + _list_silence_entries(records, about), escalation, first_sent_at)
 
 
 def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:
@@ -136,11 +142,12 @@ def _to_entry(line: NotificationLine, href: str) -> Entry:
     return Entry(at=line.at, kind=EntryKind.NOTIFICATIONS, icon="bell", text=line.text, href=href, has_failed=line.bad)
 
 
-def _list_silence_entries(records: NotificationRecords) -> list[Entry]:
+def _list_silence_entries(records: NotificationRecords, about: Incident | None) -> list[Entry]:
     """Return an entry for the first time that each silence held back one of the incidents."""
     mutes = []
-    for mutes_of_incident in records.mutes.values():
-        mutes += mutes_of_incident
+    for incident_id, mutes_of_incident in records.mutes.items():
+        if about is None or incident_id == about.id:
+            mutes += mutes_of_incident
 
     entry_by_silence: dict[int, Entry] = {}
     for mute in sorted(mutes, key=lambda mute: mute.at):

@@ -19,7 +19,7 @@ _MAX_NAMED = 8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SilencePreview:
-    """ "Silences `what` in `where` (only `limits`)". `where` is empty if no cluster matches."""
+    """The parts of "Silences `what` in `where` (only `limits`)". `where` is empty if no cluster matches."""
 
     what: str
     where: str
@@ -45,7 +45,8 @@ def preview_silence(visible: Visible, matchers: Matchers) -> SilencePreview:
 
 def _describe_subjects(matchers: Matchers, name_by_address: Mapping[str, str]) -> str:
     name_by_pattern = {to_pattern(address): name for address, name in name_by_address.items()}
-    subjects = [each for each in matchers.subjects if each != NO_SUBJECT and not each.startswith("!")]
+    name_by_pattern[NO_SUBJECT] = "alerts about the whole cluster"
+    subjects = [each for each in matchers.subjects if not each.startswith("!")]
     if subjects and "*" not in subjects:
         return listed((name_by_pattern.get(each, each) for each in subjects), _MAX_NAMED)
     return "all alerts" if matchers.matches_every_problem else "alerts"

@@ -15,6 +15,7 @@ from zkdash.features.alerts.silence_scopes import to_pattern
 from zkdash.rules.catalog import incident_types
 from zkdash.web.components.applications import visible_applications
 from zkdash.web.components.cluster_status import ServerMark, list_server_marks
+from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.visibility import Visible
 
 _MAX_WARNINGS = 3
@@ -107,16 +108,19 @@ def _list_unmatched_subjects(visible: Visible, matchers: Matchers, name_by_addre
 
     dashboard = visible.unfiltered
     known = {*name_by_address, *application_types()}  # without a path, while grants hide that
+    znode_rules: set[str] = set()
     for name in list_covered_clusters(visible, matchers):
         if cluster := visible.clusters.get(name):
+            znode_rules.update(
+                rule.name for rule in dashboard.config.znode_rules if rule.covers(cluster.config.identity)
+            )
             statuses = visible_applications(dashboard.apps.latest(name), cluster).statuses
             known.update(to_incident_subject(status.application) for status in statuses)
         for group in dashboard.alerts.current.get(name).groups:
             known.update(visible.alerts.reader.redact_incident(alert).subject for alert in group.incidents)
-    znode_rules = [rule.name for rule in dashboard.config.znode_rules]
 
     def matches_something(pattern: str) -> bool:
-        if pattern == NO_SUBJECT or pattern in name_by_address.values():
+        if pattern in (NO_SUBJECT, NO_PERMISSION) or pattern in name_by_address.values():
             return True
         first_word = pattern.partition(" ")[0]
         return is_listed(known, [pattern]) or is_listed(znode_rules, [first_word])  # its znodes may not exist yet

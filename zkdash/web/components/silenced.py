@@ -68,7 +68,7 @@ def list_silenced_servers(matchers: Matchers, name_by_address: Mapping[str, str]
 
 def mutes_absence(matchers: Matchers) -> bool:
     """Return whether a silence mutes that its servers are down, however critical that is."""
-    return not matchers.severities and (not matchers.rules or SERVER_DOWN in matchers.rules)
+    return not matchers.severities and matchers.matches_rule(SERVER_DOWN)
 
 
 def name_servers_of_cluster(dashboard: Dashboard, cluster: str) -> Mapping[str, str]:

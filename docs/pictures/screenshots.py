@@ -2,20 +2,23 @@
 
 make screenshots                         into .screenshots/
 make screenshots ARGS="--only timeline"  only pages with that in their name
+make screenshots ARGS="--only stock"     only the zkdash with stock servers and the README's set-up
 """
 
 from __future__ import annotations
 
 import argparse
+import tempfile
 import time
 from pathlib import Path
 from typing import TypeAlias
 
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
-from docs.pictures.scene import LOST, PASSWORD, Scene, scene
-from docs.pictures.shots import KAFKA, SHOTS, Shot
+from docs.pictures.scene import LOST, PASSWORD, scene
+from docs.pictures.shots import KAFKA, SHOTS, STOCK_SHOTS, STOCK_SHOTS_WITH_DEAD_SERVER, Shot
 from tests.support.browser.chromium import CHROMIUM
+from tests.support.servers.stock import stock_setup
 
 WIDTHS = {390: 780, 1440: 900, 3840: 2160}
 SETTLED_S = 20.0
@@ -32,29 +35,64 @@ def main() -> None:
     parser.add_argument("--only", default="", help="only pages with this in their name")
     options = parser.parse_args()
     options.into.mkdir(parents=True, exist_ok=True)
-    chosen = {name: shot for name, shot in SHOTS.items() if options.only in name}
-    with scene() as running, sync_playwright() as playwright:
+    with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
-        time.sleep(SETTLED_S)
-        running.trouble()
-        time.sleep(TROUBLE_S)
-        count = Camera(browser, running, options.into).take(chosen)
+        count = take_stock_setup(browser, options.only, options.into)
+        count += take_scene(browser, options.only, options.into)
         browser.close()
     print(f"{count} pictures in {options.into}")
 
 
-class Camera:
-    """Takes screenshots of the scene."""
+def choose(shots: dict[str, Shot], only: str) -> dict[str, Shot]:
+    return {name: shot for name, shot in shots.items() if only in name}
 
-    def __init__(self, browser: Browser, running: Scene, folder: Path) -> None:
+
+def take_stock_setup(browser: Browser, only: str, folder: Path) -> int:
+    """Take the chosen pages on stock servers, healthy and with a dead follower. Returns the number of screenshots."""
+    healthy = choose(STOCK_SHOTS, only)
+    with_dead_server = choose(STOCK_SHOTS_WITH_DEAD_SERVER, only)
+    if not healthy and not with_dead_server:
+        return 0
+
+    with tempfile.TemporaryDirectory(prefix="zkdash-pictures-") as work, stock_setup(Path(work)) as (dash, ensemble):
+        camera = Camera(browser, {"stock": dash.url("")}, folder)
+        follower = ensemble.followers()[0]
+        known = {"SERVER": follower.address}
+        time.sleep(SETTLED_S)
+        count = camera.take(healthy, known)
+        if with_dead_server:
+            follower.kill()
+            time.sleep(TROUBLE_S)
+        return count + camera.take(with_dead_server, known)
+
+
+def take_scene(browser: Browser, only: str, folder: Path) -> int:
+    """Take the chosen pages of the scene during its trouble. Returns the number of screenshots."""
+    chosen = choose(SHOTS, only)
+    if not chosen:
+        return 0
+
+    with scene() as running:
+        time.sleep(SETTLED_S)
+        running.trouble()
+        time.sleep(TROUBLE_S)
+        camera = Camera(
+            browser, {"main": running.url, "empty": running.empty_url, "guarded": running.guarded_url}, folder
+        )
+        return camera.take(chosen, camera.find_placeholders())
+
+
+class Camera:
+    """Takes screenshots. `sites` has the URL of each zkdash by its name."""
+
+    def __init__(self, browser: Browser, sites: dict[str, str], folder: Path) -> None:
         self._browser = browser
-        self._sites = {"main": running.url, "empty": running.empty_url, "guarded": running.guarded_url}
+        self._sites = sites
         self._folder = folder
         self._contexts: dict[Window, BrowserContext] = {}
 
-    def take(self, shots: dict[str, Shot]) -> int:
+    def take(self, shots: dict[str, Shot], known: dict[str, str]) -> int:
         """Take all of them, at every width and in both themes. Returns the number of screenshots."""
-        known = self._find(self._window(Shot("/"), 1440).new_page())
         count = 0
         for width, height in WIDTHS.items():
             for name, shot in shots.items():
@@ -105,9 +143,10 @@ class Camera:
                 page.close()
         return self._contexts[key]
 
-    def _find(self, page: Page) -> dict[str, str]:
+    def find_placeholders(self) -> dict[str, str]:
         """Return the values of the placeholders in URLs. Creates a silence and two links for them."""
         url = self._sites["main"]
+        page = self._window(Shot("/"), 1440).new_page()
         page.goto(url + KAFKA)
         known = {"SERVER": last_part(page.locator(".server__name a").first.get_attribute("href"))}
         page.goto(f"{url}/timeline?range=6h&cluster={LOST}&state=LOST")

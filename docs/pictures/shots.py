@@ -12,6 +12,7 @@ from typing import Literal
 from playwright.sync_api import Page, expect
 
 from docs.pictures.scene import LOST, PASSWORD
+from tests.support.servers import stock
 
 KAFKA = "/clusters/orders-kafka"
 
@@ -21,7 +22,7 @@ class Shot:
     """A page of one of the scene's zkdashes. `who` signs in first, and `do` prepares the state to show."""
 
     path: str
-    site: Literal["main", "empty", "guarded"] = "main"
+    site: Literal["main", "empty", "guarded", "stock"] = "main"
     who: str = ""
     script: bool = True
     printed: bool = False
@@ -94,6 +95,29 @@ LIMITED = {
     "account": "/account",
 }
 """The pages for somebody who may see a part of one cluster."""
+
+STOCK = {
+    "overview": "/",
+    "cluster": stock.CLUSTER,
+    "server": f"{stock.CLUSTER}/servers/SERVER",
+    "applications": f"{stock.CLUSTER}/apps",
+    "clients": f"{stock.CLUSTER}/clients",
+    "losses": f"{stock.CLUSTER}/losses",
+    "charts": f"{stock.CLUSTER}/charts?range=15m",
+    "changes": f"{stock.CLUSTER}/changes",
+    "owner": f"{stock.EPHEMERAL_ZNODE}?tab=holder",
+    "watchers": f"{stock.PERSISTENT_ZNODE}?tab=holder",
+    "risks": "/next",
+    "timeline": "/timeline",
+    "alerts": "/alerts",
+    "alert-rules": "/alerts/rules",
+}
+"""The pages of a zkdash with only stock servers and the README's set-up."""
+STOCK_SHOTS = {f"stock-{name}": Shot(path, "stock") for name, path in STOCK.items()}
+STOCK_SHOTS_WITH_DEAD_SERVER = {
+    f"stock-down-{name}": Shot(STOCK[name], "stock")
+    for name in ("overview", "cluster", "server", "clients", "timeline", "alerts")
+}
 
 SHOTS = {
     "overview": Shot("/"),

@@ -99,12 +99,12 @@ def test_maintenance_is_planned_and_moved_from_the_menu_in_local_time(zkdash: Ma
 
 
 def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:
-    page.goto(site.url("/clusters/prod/changes"))
+    page.goto(site.url("/clusters/prod/changes?operation=set"))  # without recording, only a filtered page has filters
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
     expect(page.get_by_role("button", name="Apply", exact=True)).to_have_count(0)
     page.locator("#filters [name=path]").fill("/apps")
     page.get_by_role("main").focus()
-    expect(page).to_have_url(site.url("/clusters/prod/changes?path=%2Fapps"))
+    expect(page).to_have_url(site.url("/clusters/prod/changes?path=%2Fapps&operation=set"))
 
 
 def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, open_page: OpenPage) -> None:

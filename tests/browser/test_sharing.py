@@ -139,8 +139,8 @@ def test_shared_znode_shows_no_other_znodes(site: ZkDashProcess, page: Page) -> 
         ("/clusters/prod/znodes", "#path", "apps"),
         ("/clusters/prod/znodes/wide", "#filter", "child-001"),
         ("/clusters/prod/clients?find=1", "[name=find]", "10.0."),
-        ("/clusters/prod/changes", "[name=path]", "/apps"),
-        ("/clusters/prod/changes", "[name=from]", "2026-01-01T10:00"),
+        ("/clusters/prod/changes?operation=set", "[name=path]", "/apps"),
+        ("/clusters/prod/changes?operation=set", "[name=from]", "2026-01-01T10:00"),
     ],
 )
 def test_form_warns_of_a_filter_that_the_link_lacks(

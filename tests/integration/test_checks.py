@@ -55,7 +55,10 @@ def test_checks_follow_the_settings_of_the_server(
         assert "mntr" not in read_missing_words()
         assert "srvr,mntr,conf,cons,dump" in dash.api("/clusters/prod/checks")["advice"]
     for page in ("", "/clients", "/next"):
-        assert "4lw.commands.whitelist=" not in dash.get(f"/clusters/prod{page}").text
+        text = Page(dash.get(f"/clusters/prod{page}").text).text
+        if server_settings is not ServerSettings.DEFAULTS:  # a few checks need conf even with AdminServer
+            assert ("4lw.commands.whitelist=" in text) is (server_settings is ServerSettings.CHART)
+        assert text.count("4lw.commands.whitelist=") == text.count("keep the commands that it lists") <= 1
 
 
 def test_disk_is_checked_without_admin_server(zookeeper: ZooKeeperServer, zkdash: Callable[..., ZkDashProcess]) -> None:

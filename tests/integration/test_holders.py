@@ -240,11 +240,18 @@ admin = http://{{host}}:{free_port()}/commands
             (server.address, command) for server in admin_ensemble.servers for command in ("cons", "dump")
         )
         assert answer["settings"] == [advise_on_whitelist(), "admin.enableServer=true"]
-        advice = 'data-copy="srvr,mntr,conf,cons,dump"'
-        page_with(process, page, "Client unknown", advice, 'data-copy="admin.enableServer=true"')
+        advice = 'data-copy="4lw.commands.whitelist=srvr,ruok,mntr,conf,cons,dump"'
+        page_with(
+            process,
+            page,
+            "See which client owns this znode",
+            session_of(client),
+            advice,
+            'data-copy="admin.enableServer=true"',
+        )
         answer = refused(lambda: watchers(process, "shy", "/mine"))
         assert answer["settings"] == [advise_on_whitelist(["wchp"]), "admin.enableServer=true"]
-        page_with(process, "/clusters/shy/watchers?path=/mine", "No server lists its watches.", "cons,dump,wchp<")
+        page_with(process, "/clusters/shy/watchers?path=/mine", "See which clients watch", "cons,dump,wchp<")
 
 
 def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ensemble: Ensemble, zkdash: Any) -> None:

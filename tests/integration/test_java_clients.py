@@ -53,7 +53,7 @@ def watch(zkdash: Callable[..., ZkDashProcess], server: ZooKeeperServer) -> ZkDa
     """Start zkdash, and wait until it sees or counts the sessions that expire."""
     settings = f"servers = {server.address}\nadmin = {admin_url(server)}\nprobe_every = 1s\nprobe_full_every = 2s\n"
     dash = zkdash(config=f"[zookeeper:prod]\nsession_timeout = {SESSION_TIMEOUT_S}s\n{settings}").start()
-    expected = "No expired sessions since" if server.admin else "zkdash only knows how many sessions expire"
+    expected = "No expired sessions since" if server.admin else "zkdash only counts them"
     dash.wait_for(lambda: expected in dash.get(LOSSES).text or None, patience_s(), "zkdash to check the sessions")
     return dash
 

@@ -95,7 +95,7 @@ def test_missing_answers_are_grouped_by_server_and_reason() -> None:
         MissingAnswer("zk3", "dump", "down"),
         MissingAnswer("zk4", "", "name unknown"),
     ]
-    assert ServersReport(gaps=gaps).missing == (
+    assert ServersReport(gaps=gaps).errors == (
         GapGroup("zk3", ("cons", "dump"), "down"),
         GapGroup("zk4", (), "name unknown"),
     )
@@ -176,7 +176,7 @@ async def test_dump_is_sent_to_other_servers_only_if_ours_is_silent(
     servers.refusing = {"127.0.0.3:3"}
     holding = await asking.find_owner(reader_of_three(), "/a")
     assert holding.others_total == 0
-    assert holding.missing == (GapGroup("127.0.0.3:3", ("cons",), "connection refused"),)
+    assert holding.errors == (GapGroup("127.0.0.3:3", ("cons",), "connection refused"),)
     await asking.stop()
 
 

@@ -32,6 +32,8 @@ class CheckResult:
     """Since when it has had this outcome (UTC ms); None if that isn't known."""
     missing_words: tuple[str, ...] = ()
     """The four-letter words that the servers must allow. A failure that may pass, such as a timeout, has none."""
+    refusing_servers: tuple[str, ...] = ()
+    """The servers that refuse them."""
     remedy: str = ""
     """What else would make the check possible, as a sentence."""
     counted_at: int | None = None
@@ -50,8 +52,9 @@ class CheckResult:
 
     def needs_word(self, word: str, servers: Iterable[str]) -> CheckResult:
         """Return the result for when these servers refuse a four-letter word that this check needs."""
-        result = self.not_checked(f"the command {word} isn't allowed on {listed(servers)}")
-        return replace(result, missing_words=(word,))
+        refusing_servers = tuple(servers)
+        result = self.not_checked(f"the command {word} isn't allowed on {listed(refusing_servers)}")
+        return replace(result, missing_words=(word,), refusing_servers=refusing_servers)
 
     def with_since_from(self, previous: CheckResult | None, now: int) -> CheckResult:
         """Return this result with `since`: that of the previous one if the outcome is the same, or else `now`."""

@@ -19,12 +19,13 @@ from zkdash.ensemble.connection_advice import (
     advise_on_refused_znode,
 )
 from zkdash.ensemble.prober import EnsembleProber
+from zkdash.ensemble.refusals import find_refusals
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.addresses import server_name
-from zkdash.zookeeper.admin import ADMIN_SERVER, merge_settings
 from zkdash.zookeeper.admin.commands import ProbeClient
+from zkdash.zookeeper.admin.whitelist import KEEP_EXISTING_WORDS
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import temporary_container
 
@@ -151,21 +152,14 @@ def _describe_servers(status: EnsembleStatus) -> list[str]:
 
 
 def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
-    """Return a sentence with the server settings that would allow refused commands, if there are any."""
-    all_settings: list[str] = []
-    for refusals in status.refusals.values():
-        for refusal in refusals:
-            all_settings += refusal.settings
-
-    settings = merge_settings(all_settings)
-    if not settings:
+    """Return how to allow the commands that the servers refuse, if there are any."""
+    refusals = find_refusals(status)
+    if refusals is None:
         return []
-
-    instructions = [f"set {setting}" if setting == ADMIN_SERVER else setting for setting in settings]
-    advice = f"Some commands are disabled. For full monitoring, on each server {', or '.join(instructions)}."
-    if ADMIN_SERVER in settings:
-        advice += " If AdminServer is already enabled, set zkdash's admin option to its address."
-    return [advice]
+    servers = refusals.remaining_servers or "each server"
+    restart = "restart it" if refusals.is_standalone else "do a rolling restart"
+    advice = f"To see clients, more charts and risk checks, add {refusals.line} to zoo.cfg on {servers}, and {restart}."
+    return [f"{advice} {KEEP_EXISTING_WORDS}"]
 
 
 def format_config_section(config: ClusterConfig, label: str = "") -> str:

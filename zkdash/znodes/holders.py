@@ -34,7 +34,6 @@ from zkdash.zookeeper.admin import (
 )
 from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.commands import ask
-from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 ANSWER_TTL_S = 5.0
@@ -184,6 +183,11 @@ class MissingAnswer:
     reason: str
     settings: tuple[str, ...] = ()
 
+    @property
+    def is_refused(self) -> bool:
+        """Whether the server's whitelist lacks the command."""
+        return any(setting != ADMIN_SERVER for setting in self.settings)
+
     @classmethod
     def from_failure(cls, failure: CommandFailure) -> MissingAnswer:
         return cls(
@@ -222,10 +226,12 @@ class ServersReport:
     at: int | None = None
 
     @property
-    def missing(self) -> tuple[GapGroup, ...]:
-        """The missing answers, grouped by server and reason."""
+    def errors(self) -> tuple[GapGroup, ...]:
+        """The missing answers that weren't refused, grouped by server and reason."""
         commands_by_cause: dict[tuple[str, str], list[str]] = {}
         for gap in self.gaps:
+            if gap.is_refused:
+                continue
             commands = commands_by_cause.setdefault((gap.server, gap.reason), [])
             if gap.command and gap.command not in commands:
                 commands.append(gap.command)
@@ -237,12 +243,6 @@ class ServersReport:
     def settings(self) -> tuple[str, ...]:
         """The ZooKeeper settings that would make the servers report the missing data."""
         return merge_settings(setting for gap in self.gaps for setting in gap.settings)
-
-    @property
-    def commands_to_allow(self) -> str:
-        """What to append to 4lw.commands.whitelist; "" if that wouldn't help."""
-        refused_commands = [gap.command for gap in self.gaps if set(gap.settings) - {ADMIN_SERVER}]
-        return list_commands_to_allow(refused_commands) if refused_commands else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -54,7 +54,7 @@ def test_time_of_a_result_stays_until_its_outcome_changes() -> None:
     assert [results[0].has_finding for results in (second, third)] == [None, False]
 
 
-def test_advice_names_all_missing_words_at_once_and_is_no_line_to_paste() -> None:
+def test_advice_of_the_api_names_all_missing_words_at_once_and_is_no_line_to_paste() -> None:
     results = [DISK.needs_word(word, [SERVER]) for word in ("dump", "conf", "dump")]
     assert (
         suggest_whitelist(results) == "append srvr,mntr,conf,cons,dump to 4lw.commands.whitelist, unless already listed"
@@ -106,7 +106,8 @@ async def test_summary_and_api_say_why_and_give_one_advice(site: Site, cluster: 
     assert answer["advice"].startswith("append srvr,mntr,conf,cons,dump to")
     assert text.count("4lw.commands.whitelist") == 1
     assert f"The command mntr isn't allowed on {SERVER}." in text
-    assert "connection refused. If AdminServer is already enabled, set zkdash's admin option" in text
+    assert "Connection refused. If yours is elsewhere" in text
+    assert text.count("admin.enableServer=true") == 1
     disk = next(result for result in answer["checks"] if result["check"] == "disk")
     assert (disk["outcome"], disk["missing_words"]) == ("not checked", ["conf"])
     assert disk["since"] is not None
@@ -114,25 +115,44 @@ async def test_summary_and_api_say_why_and_give_one_advice(site: Site, cluster: 
     assert (restarts["outcome"], restarts["missing_words"]) == ("not checked", ["mntr"])
 
 
+def test_check_says_why_admin_server_fails_unless_the_advice_on_commands_does() -> None:
+    samples = {SERVER: serving(SERVER, watch_count=1)}
+    refusals = {SERVER: (refusal(FailureReason.NO_ADMIN_SERVER, "connection refused"),)}
+    status = EnsembleStatus("a", samples=samples, full_samples=samples, verdict=HEALTHY, refusals=refusals)
+    digests = next(result for result in check_servers(status) if result.check == "digests")
+    assert digests.reason.endswith(": connection refused")
+    assert "admin.enableServer=true" in digests.remedy
+
+
 def test_check_counts_only_for_the_clusters_that_report_it() -> None:
     states, disk = (CheckResult(check=title, title=title, outcome=Outcome.FINE) for title in ("States", "Disk"))
     skipped = CheckResult(check="forecasts", title="Forecasts", outcome=Outcome.NOT_CHECKED, reason="no metrics")
-    coverage = summarize_coverage({"up": [disk, states], "down": [states, skipped]})
+    coverage = summarize_coverage({"up": [disk, states], "down": [states, skipped]}, lambda _cluster: None)
 
     assert coverage.checked_titles_by_cluster_count == {2: ["States"], 1: ["Disk"]}
     assert coverage.incomplete_cluster_count == 1
 
 
 @READS
-async def test_advice_warns_that_restarting_the_only_server_is_an_outage(site: Site, cluster: str) -> None:
+async def test_advice_warns_that_restarting_the_only_server_disconnects_clients(site: Site, cluster: str) -> None:
     site.platform.ensemble.told(replace(ONLY_SRVR, cluster=cluster))
     facts = {SERVER: ServerConfig(refuses_conf=True)}
     site.platform.ensemble.judged(cluster, replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
 
     text = Page(await site.text(f"/clusters/{cluster}")).text
 
-    assert "this causes an outage" in text
+    assert "Restart the server. Clients will be disconnected briefly." in text
     assert "rolling restart" not in text
+
+
+@READS
+@pytest.mark.parametrize("may_fail", [0, 1])
+async def test_advice_warns_if_a_restart_may_cost_the_quorum(site: Site, cluster: str, may_fail: int) -> None:
+    site.platform.ensemble.told(replace(ONLY_SRVR, cluster=cluster))
+    facts = {SERVER: ServerConfig(refuses_conf=True)}
+    site.platform.ensemble.judged(cluster, replace(HEALTHY, may_fail=may_fail), server_configs=facts)
+
+    assert ("can cause an outage" in await site.text(f"/clusters/{cluster}")) is (may_fail == 0)
 
 
 @pytest.fixture(scope="module")
@@ -149,19 +169,17 @@ async def refused_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
 
 @READS
 @pytest.mark.parametrize("path", ["/clusters/a", "/clusters/a/next", "/next"])
-async def test_skipped_checks_take_one_line_with_the_fix_to_copy(refused_site: Site, path: str) -> None:
+async def test_skipped_checks_take_one_folded_row_with_the_line_to_copy(refused_site: Site, path: str) -> None:
     page = await refused_site.text(path)
 
-    line, _, folded = page.partition('<div class="coverage">')[2].partition("<details>")
-    words = " ".join(Page(line).text.split())
-    assert re.fullmatch(
-        r"\d+ of \d+ checks ran\. To run more, append to 4lw.commands.whitelist in zoo.cfg \(keep existing entries\): "
-        r"srvr,mntr,conf,cons,dump ?Copy.*",
-        words,
-    )
-    assert Page(line).attribute("data-copy") == ["srvr,mntr,conf,cons,dump"]
+    before, _, block = page.partition('<details class="option" id="check-results">')
+    row, _, folded = block.partition("</summary>")
+    assert " ".join(Page(row).text.split()) == "More risk checks Requires one line in zoo.cfg"
+    assert Page(folded).attribute("data-copy")[0] == "4lw.commands.whitelist=srvr,ruok,mntr,conf,cons,dump"
+    assert "keep the commands that it lists" in folded
+    assert re.search(r"\d+ of \d+ checks ran", " ".join(Page(folded).text.split()))
     assert "Not checked:" in folded
-    assert "Not checked:" not in page.partition('<div class="coverage">')[0]
+    assert "Not checked:" not in before
 
 
 @READS

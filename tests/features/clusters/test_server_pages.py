@@ -32,7 +32,6 @@ from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.clusters import servers
 from zkdash.features.clusters.api import to_health_word
 from zkdash.features.clusters.chart_data import CHARTS
-from zkdash.features.clusters.chart_panel import has_only_srvr
 from zkdash.history import HistoryService
 from zkdash.web.components.sparkline import Sparkline
 from zkdash.web.live.service import LIVE_PAGES
@@ -184,24 +183,26 @@ def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_s
     assert (row.state_text, row.display_state, row.role, row.remarks) == (word, display_state, role, why)
 
 
-async def test_only_folded_charts_say_that_they_need_more_than_srvr(own_site):
-    assert "Requires AdminServer" not in await own_site.text("/clusters/a/charts")
+def make_all_servers_stock(site: Site) -> None:
+    names = [server.name for server in site.platform.ensemble.latest("a").servers]
+    for name in names:
+        site.platform.ensemble.told(replace(serving(name), metrics={"znode_count": 5}))
+    refusals = {name: (CommandFailure(name, Command.MNTR, FailureReason.NOT_ALLOWED, "", ("add",)),) for name in names}
+    configs = dict.fromkeys(names, ServerConfig(refuses_conf=True))
+    site.platform.ensemble.judged("a", HEALTHY, refusals=refusals, server_configs=configs)
 
-    own_site.platform.ensemble.told(replace(serving(SECOND), metrics={"znode_count": 5}))
 
-    first_screen, *groups = (await own_site.text("/clusters/a/charts")).split('<details class="chart-group"')
-    assert "Requires AdminServer" not in first_screen
-    assert {group.count("Requires AdminServer") for group in groups} == {1}
+async def test_one_folded_row_replaces_the_charts_that_need_more_than_srvr(own_site):
+    page = await own_site.text("/clusters/a/charts")
+    assert ("4lw.commands.whitelist" in page, 'id="chart-fsynctime"' in page) == (False, True)
 
+    make_all_servers_stock(own_site)
 
-def test_empty_chart_asks_for_mntr_only_if_a_server_lacks_it() -> None:
-    full = serving("zk1", watch_count=1)
-    samples = {"zk1": full, "zk2": replace(full, metrics={"znode_count": 5})}
-    view = replace(view_of("leader, follower"), full_samples=samples)
-    chart = next(chart for chart in CHARTS if chart.needs_full_probe)
-
-    texts = [chart.describe_no_data(has_only_srvr(view, [name])) for name in samples]
-    assert texts == ["No data", "No data (requires AdminServer or mntr)"]
+    page = await own_site.text("/clusters/a/charts")
+    assert Page(page).text.count("4lw.commands.whitelist") == 1
+    assert [chart for chart in CHARTS if (f'id="chart-{chart.metric}"' in page) is chart.needs_full_probe] == []
+    assert 'id="chart-fsynctime"' in await own_site.text("/clusters/a/charts?metric=fsynctime")
+    assert "4lw" not in await own_site.text(await share(own_site, "/clusters/a/charts"))
 
 
 def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
@@ -210,14 +211,12 @@ def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
     assert (row.state_text, row.role, row.remarks) == ("serving", "leader", "accepts no clients (leaderServes=no)")
 
 
-@READS
-async def test_pages_with_refused_commands_link_to_what_zkdash_can_see(site: Site) -> None:
-    refusal = CommandFailure(LEADER, Command.MNTR, FailureReason.NOT_ALLOWED, "not in its list", ("add words",))
-    site.platform.ensemble.judged("a", HEALTHY, refusals={LEADER: (refusal,)})
-    for path in ("/", f"/clusters/a/servers/{LEADER}"):
-        assert '/clusters/a#checks"' in await site.text(path)
-    assert 'id="checks"' in await site.text("/clusters/a")
-    assert "not in its list" in await site.text(f"/clusters/a/servers/{LEADER}")
+async def test_server_page_lists_failed_commands_but_leaves_refused_ones_to_the_block(own_site: Site) -> None:
+    refused = CommandFailure(LEADER, Command.MNTR, FailureReason.NOT_ALLOWED, "not in its list", ("add words",))
+    failed = CommandFailure(LEADER, Command.MNTR, FailureReason.NONSENSE, "mntr timed out")
+    own_site.platform.ensemble.judged("a", HEALTHY, refusals={LEADER: (refused, failed)})
+    page = await own_site.text(f"/clusters/a/servers/{LEADER}")
+    assert ("not in its list" in page, "mntr timed out" in page) == (False, True)
 
 
 @READS
@@ -390,11 +389,10 @@ async def test_settings_and_next_step_are_not_shared(own_site: Site) -> None:
 async def test_stock_server_says_what_fsync_time_and_settings_require(own_site: Site) -> None:
     here = f"/clusters/a/servers/{SECOND}"
     assert "Requires" not in await own_site.text(here)
-    own_site.platform.ensemble.told(replace(serving(SECOND), metrics={"znode_count": 5}))
-    own_site.platform.ensemble.judged("a", HEALTHY, server_configs={SECOND: ServerConfig(refuses_conf=True)})
+    make_all_servers_stock(own_site)
     html = await own_site.text(here)
-    assert "Requires AdminServer or mntr" in html.partition('id="now-fsynctime"')[2].partition("</p>")[0]
-    assert "Requires <code>conf</code> or AdminServer" in html
+    assert Page(html).text.count("4lw.commands.whitelist") == 1
+    assert ('id="chart-fsynctime"' in html, 'id="server-settings"' in html) == (False, False)
 
 
 @READS

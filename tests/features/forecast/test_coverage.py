@@ -143,10 +143,10 @@ async def test_all_clear_says_what_was_and_was_not_checked(tmp_path: Path) -> No
         site.platform.ensemble.told(serving(SERVER, disk_bytes=1.0))
         summary = await site.text("/clusters/a")
         assert ("known CVEs" in summary, "None found by" in summary) == (True, False)
-        assert re.search(r"\d+ of \d+ checks ran\.", summary)
+        assert re.search(r"\d+ of \d+ checks ran", summary)
         for path in ("/next", "/clusters/a/next"):
             checked, _, skipped = " ".join(Page(await site.text(path)).text.split()).partition("Not checked")
-            assert re.search(r"\d+ of \d+ checks ran\.", checked)
+            assert re.search(r"\d+ of \d+ checks ran", checked)
             assert "Disk usage" in checked
             assert "High child counts" in skipped
         checks = json.loads(await site.text("/api/v1/forecasts"))["checks"]

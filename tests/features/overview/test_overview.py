@@ -517,17 +517,17 @@ async def test_visitors_are_only_offered_to_add_a_cluster_if_they_can(
 async def test_getting_started_names_only_clusters_whose_servers_refuse_commands(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    refusal = CommandFailure(
-        "zk1:2181", Command.MNTR, FailureReason.NO_ADMIN_SERVER, "refused", ("admin.enableServer=true",)
-    )
-    statuses = {name: EnsembleStatus(name, refusals={"zk1:2181": (refusal,)}) for name in "ab"}
+    reasons = {"a": FailureReason.NOT_ALLOWED, "b": FailureReason.NOT_ALLOWED, "c": FailureReason.NO_ADMIN_SERVER}
+    statuses = {
+        name: EnsembleStatus(name, refusals={"zk1:2181": (CommandFailure("zk1:2181", Command.MNTR, reason, ""),)})
+        for name, reason in reasons.items()
+    }
     monkeypatch.setattr(site.platform.ensemble, "latest", statuses.get)
 
-    steps = (await site.text("/")).partition('id="found"')[2].partition("</ul>")[0]
+    steps = (await site.text("/")).partition('id="found"')[2].partition("</section>")[0]
 
     assert [name for name in "abc" if f"/clusters/{name}#checks" in steps] == ["a", "b"]
-    assert steps.count("<li") == 1
-    assert "four-letter commands are disabled" in steps
+    assert steps.count('data-copy="4lw.commands.whitelist=srvr,ruok,mntr,conf,cons,dump"') == 1
 
 
 async def test_overview_of_a_single_cluster_shows_its_page(tmp_path: Path) -> None:

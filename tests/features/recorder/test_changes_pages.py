@@ -122,12 +122,12 @@ async def test_the_option_that_names_every_client_is_suggested_once_where_one_is
     assert "observer = yes" not in await site.text("/clusters/three/changes")
     unknown = [change(path, Operation.CREATE, b"", client="", session=None) for path in ("/b", "/c")]
     await record(site, *(replace(one, cluster="three") for one in unknown))
-    assert (await site.text("/clusters/three/changes")).count("observer = yes") == 1
+    assert (await site.text("/clusters/three/changes")).count('data-copy="observer = yes"') == 1
     site.add(config_of("listens", record=("/",), servers=three, observer=()))
     await record(site, *unknown, *(replace(one, cluster="listens") for one in unknown))
     for name in ("listens", "prod"):  # prod is a single server, which an observer can't join
         text = await site.text(f"/clusters/{name}/changes")
-        assert ("Unknown client" in text, "observer = yes" in text) == (True, False)
+        assert ("Unknown client" in text, ">Client</th>" in text, "observer = yes" in text) == (False, False, False)
     site.add(config_of("only-listens", servers=three, observer=()))
     for name, warns in (("listens", True), ("only-listens", False)):
         assert ("even if the ACL of its znode" in await site.text(f"/clusters/{name}/changes")) is warns
@@ -270,7 +270,15 @@ async def test_a_path_that_is_not_recorded_is_named(site: Site) -> None:
     site.add(config_of("some", record=("/config/app",)))
     for path, is_recorded in (("/", True), ("/config", True), ("/config/app/a", True), ("/jobs", False)):
         page = await site.text(f"/clusters/some/changes?path={path}")
-        assert ("isn’t recorded" in page, "No changes" in page) == (not is_recorded, is_recorded), path
+        assert ("Recording is off for this path" in page, "No changes" in page) == (not is_recorded, is_recorded), path
+
+
+async def test_recording_that_is_off_has_one_line_and_no_filters(site: Site) -> None:
+    site.add(config_of("off"))
+    for query, line in (("", "record = /"), ("?path=/a,b&only=1", "record = `/a,b`")):
+        page = await site.text(f"/clusters/off/changes{query}")
+        assert f'data-copy="{line}"' in page
+        assert ("Filter by path" in page, "View as JSON" in page, "who changes" in page) == (False, False, False)
 
 
 async def test_an_open_page_shows_new_changes(site: Site) -> None:

@@ -183,7 +183,7 @@ def test_restart_of_a_single_server_is_announced_as_an_outage() -> None:
 
 
 def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
-    assert "doesn't report its uptime" in advice(L, F, F, uptime_ms=None).sentence
+    assert "last restarted" in advice(L, F, F, uptime_ms=None).sentence
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])

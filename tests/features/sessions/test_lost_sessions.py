@@ -389,9 +389,9 @@ REFUSED = SessionVisibility(
 @pytest.mark.parametrize(
     ("sight", "expected"),
     [
-        (REFUSED, 'data-copy="srvr,mntr,conf,cons,dump"'),
-        (replace(REFUSED, has_only_counts=True), "zkdash only knows how many sessions expire"),
-        (SessionVisibility.not_checked("no server answers"), "Reason: no server answers"),
+        (REFUSED, 'data-copy="4lw.commands.whitelist=srvr,ruok,mntr,conf,cons,dump"'),
+        (replace(REFUSED, has_only_counts=True), "zkdash only counts them"),
+        (SessionVisibility.not_checked("no server answers"), "Not checked: no server answers"),
         (None, "only the active replica"),
     ],
 )

@@ -1,4 +1,4 @@
-"""The line about skipped checks on a cluster's page."""
+"""The folded row about skipped checks on a cluster's page."""
 
 from __future__ import annotations
 
@@ -35,10 +35,8 @@ def suggest_whitelist(results: Iterable[CheckResult]) -> str:
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
     results = await read_all_checks(request, cluster)
-    status = request.app[ZKDASH].ensemble.latest(cluster.name)
     return fragment(
         "checks/_section.html",
-        coverage=summarize_coverage({cluster.name: results}),
+        coverage=summarize_coverage({cluster.name: results}, request.app[ZKDASH].ensemble.latest),
         restarts=[result for result in results if result.check == RESTARTS_CHECK.check and result.has_finding],
-        is_standalone=status is not None and bool(status.verdict.standalone),
     )

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import listed
+from zkdash.ensemble.refusals import MNTR_MARKER_METRIC, find_refusals
 from zkdash.ensemble.samples import Sample, ServerRole, can_show_restarts
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_refusing
@@ -19,8 +20,6 @@ SETTINGS_CHECK = CheckResult(check="settings", title="Server settings", outcome=
 DIGESTS_CHECK = CheckResult(check="digests", title="Digests and last snapshot", outcome=Outcome.NOT_CHECKED)
 CHECKS_NEEDING_SERVING_SERVERS = (BASIC_METRICS_CHECK, METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)
 PACKETS_METRIC = "packets_received"
-MNTR_MARKER_METRIC = "watch_count"
-"""A metric that all versions report, but not in their answer to `srvr`."""
 ADMIN_SERVER_REMEDY = (
     "If AdminServer is already enabled, set zkdash's admin option to its address, or its port in Cluster settings. "
     f"Otherwise, set {ADMIN_SERVER} and restrict its port to trusted hosts."
@@ -160,6 +159,8 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 
     reason = f"AdminServer isn't available on {listed(without_digests)}"
     if failures := _describe_admin_failures(status, without_digests[0]):
+        if find_refusals(status):
+            return DIGESTS_CHECK.not_checked(reason)  # the advice on refused commands has the failure and its remedy
         return DIGESTS_CHECK.not_checked(f"{reason}: {failures}", remedy=ADMIN_SERVER_REMEDY)
 
     has_admin_address = any(server.admin for server in status.servers if server.name in without_digests)

@@ -38,10 +38,6 @@ class ChartKind:
     scale_starts_at_zero: bool = True
     needs_full_probe: bool = True
 
-    def describe_no_data(self, has_only_srvr: bool) -> str:
-        """Return the text for an empty chart. It only blames a command that a server is known to refuse."""
-        return "No data (requires AdminServer or mntr)" if self.needs_full_probe and has_only_srvr else "No data"
-
     @property
     def stored_metrics(self) -> tuple[str, ...]:
         """The stored metrics that this chart needs."""
@@ -94,6 +90,19 @@ CHART_GROUPS = (
     ChartGroup("states", "States and elections", "Server states, events, election time", _get_charts("election_time")),
 )
 ONLY_STATES = ChartGroup("states", "States and elections", "Server states, events")
+
+
+def list_groups(*, has_only_srvr: bool) -> list[ChartGroup]:
+    """Return the folded groups; with `has_only_srvr`, without the charts that would be empty."""
+    if not has_only_srvr:
+        return list(CHART_GROUPS)
+
+    groups = []
+    for group in CHART_GROUPS:
+        if charts := tuple(chart for chart in group.charts if not chart.needs_full_probe):
+            contents = ", ".join(chart.title for chart in charts).capitalize()
+            groups.append(replace(group, contents=contents, charts=charts))
+    return [*groups, ONLY_STATES]
 
 
 @dataclass(frozen=True, slots=True)

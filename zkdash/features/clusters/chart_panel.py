@@ -9,6 +9,7 @@ from aiohttp import web
 
 from zkdash.common.clock import format_duration, now_ms
 from zkdash.common.words import capitalise
+from zkdash.ensemble.refusals import do_all_refuse_mntr
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartQuery
 from zkdash.features.clusters.chart_drawings import Drawing, draw_for_share_link
@@ -67,6 +68,7 @@ class ChartPanel:
     may_lack_older_bands: bool
     elections: Sequence[ChartMark]
     has_only_srvr: bool
+    """Whether to leave out the charts that need more. In a range of the past, they may have data."""
     drawings: Mapping[str, Drawing] | None
     """Only for share links."""
 
@@ -102,7 +104,7 @@ async def read_panel(
         bands=list_bands(outages, lanes.since, lanes.until, now_ms()),
         may_lack_older_bands=len(outages) >= MAX_BANDS,
         elections=[*{mark.x_percent // _MIN_ELECTION_DISTANCE_PERCENT: mark for mark in lanes.elections}.values()],
-        has_only_srvr=has_only_srvr(ensemble, servers),
+        has_only_srvr=do_all_refuse_mntr(ensemble, servers) and query.time.end is None,
         drawings=await draw_for_share_link(request, cluster, servers, query.charts, lanes),
     )
 
@@ -165,12 +167,4 @@ def build_gap(start: int, state: str, lanes: ClusterLanes) -> Band:
     x = round(max(start - lanes.since, 0) * 100 / max(lanes.until - lanes.since, 1), 2)
     return Band(
         start=start, end=None, x=x, width=round(100 - x, 2), label=capitalise(state), is_planned=False, is_gap=True
-    )
-
-
-def has_only_srvr(ensemble: EnsembleStatus | None, servers: Sequence[str]) -> bool:
-    """Return whether one of these servers is serving, but only reports the few metrics of `srvr`."""
-    samples = ensemble.full_samples if ensemble is not None else {}
-    return any(
-        name in servers and sample.ok and "watch_count" not in sample.metrics for name, sample in samples.items()
     )

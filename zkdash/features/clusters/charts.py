@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -16,7 +16,7 @@ from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
 from zkdash.features.clusters.chart_marks import read_lanes
-from zkdash.features.clusters.chart_panel import has_only_srvr, read_panel
+from zkdash.features.clusters.chart_panel import read_panel
 from zkdash.web.core import ZKDASH, query
 from zkdash.web.core.elements import FIGURES_INTERVAL_S, render_again
 from zkdash.web.core.failures import redact_store_error
@@ -90,6 +90,12 @@ async def show_charts(request: web.Request) -> web.Response:
         else:
             panel = await read_panel(request, cluster, chart_query, lanes)
 
+    groups = [chart_data.ONLY_STATES]
+    if panel and chart_query.metrics:
+        panel = replace(panel, has_only_srvr=False)  # a chart that is asked for by name is always shown
+    elif panel:
+        groups = chart_data.list_groups(has_only_srvr=panel.has_only_srvr)
+
     await give_way()  # both the lanes and the page may take a while
     if until >= now:
         render_again(FIGURES_INTERVAL_S)
@@ -117,9 +123,8 @@ async def show_charts(request: web.Request) -> web.Response:
         is_shared=is_for_share_link(request),
         panel=panel,
         main_charts=chart_query.charts if chart_query.metrics else chart_data.MAIN_CHARTS,
-        groups=chart_data.CHART_GROUPS if panel and not chart_query.metrics else [chart_data.ONLY_STATES],
+        groups=groups,
         leader=ensemble.verdict.leader if ensemble is not None and chart_query.time.end is None else None,
-        has_only_srvr=has_only_srvr(ensemble, servers),
     )
 
 

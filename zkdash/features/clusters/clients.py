@@ -18,6 +18,8 @@ from zkdash.ensemble.clients import (
     sort_clients,
     to_zookeeper_notation,
 )
+from zkdash.features.clusters.server_loads import read_server_loads
+from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.web.components.clients import find_client_roles
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.permissions import is_for_share_link
@@ -100,6 +102,7 @@ async def show_clients(request: web.Request) -> web.StreamResponse:
         connected=connected,
         query=query,
         view=view,
+        loads=await read_server_loads(request.app[CLUSTER_VIEWS], cluster.name),
         max_listed=MAX_LISTED,
         operations=OPERATIONS,
     )

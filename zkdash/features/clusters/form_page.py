@@ -11,6 +11,7 @@ from aiohttp import web
 from zkdash.access.audit import AuditEntry
 from zkdash.config import Config, values
 from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, DEFAULTS, KUBERNETES, ClusterConfig
+from zkdash.config.grammar import write_item
 from zkdash.config.saved import Problems
 from zkdash.config.saving import stamp_of
 from zkdash.features.clusters.connection_result import ConnectionResult, describe_servers
@@ -46,6 +47,7 @@ class Outcome:
     warnings: tuple[str, ...] = ()
     result: ConnectionResult | None = None
     config_lines: str = ""
+    shows_more_options: bool = False
 
 
 async def show_new_cluster(request: web.Request) -> web.Response:
@@ -64,10 +66,10 @@ async def show_new_cluster(request: web.Request) -> web.Response:
 
 
 async def show_settings(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/settings"""
+    """GET /clusters/{name}/settings?record=: `record` is a path to fill in beside the recorded ones."""
     cluster = require_cluster(request)
     require_trusted_user(request)
-    check_for_unknown_parameters(request)
+    check_for_unknown_parameters(request, ("record",))
 
     dashboard = request.app[ZKDASH]
     if not _is_saved_and_in_use(dashboard.config, cluster.name) or not get_permissions_key(request).may_save:
@@ -75,7 +77,10 @@ async def show_settings(request: web.Request) -> web.Response:
 
     ensemble = dashboard.ensemble.latest(cluster.name)
     result = describe_servers(ensemble) if ensemble and cluster.is_connected() else None
-    return await render_form(request, _fill_from_saved(dashboard.config, cluster.name), Outcome(result=result))
+    form = _fill_from_saved(dashboard.config, cluster.name)
+    if path := request.query.get("record"):
+        form = replace(form, record=", ".join(filter(None, (form.record, write_item(path)))))
+    return await render_form(request, form, Outcome(result=result, shows_more_options=bool(path)))
 
 
 def _is_saved_and_in_use(config: Config, name: str) -> bool:

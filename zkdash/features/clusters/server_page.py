@@ -23,7 +23,6 @@ from zkdash.features.clusters.chart_panel import (
     build_captions,
     build_gap,
     format_current_values,
-    has_only_srvr,
     read_panel,
 )
 from zkdash.features.clusters.metrics import build_metric_rows
@@ -208,9 +207,7 @@ def _add_figures(
     captions = build_captions(ensemble, servers, values) | {FSYNC: ""}
     if not is_current:
         captions |= {metric: ", ".join(filter(None, ("last known", captions[metric]))) for metric in values}
-    if FSYNC not in values and has_only_srvr(ensemble, servers):
-        captions[FSYNC] = "Requires AdminServer or mntr"
-    return replace(panel, value_by_metric=values, caption_by_metric=captions, has_only_srvr=False)
+    return replace(panel, value_by_metric=values, caption_by_metric=captions)
 
 
 def _add_gap(panel: ChartPanel, summary: ServerSummary) -> ChartPanel:

@@ -84,7 +84,7 @@ async def show_all_risks(request: web.Request) -> web.Response:
         clusters_without_data=[
             name for name in checks_by_cluster if forecasts_by_cluster is not None and name not in forecasts_by_cluster
         ],
-        coverage=summarize_coverage(checks_by_cluster),
+        coverage=summarize_coverage(checks_by_cluster, request.app[ZKDASH].ensemble.latest),
         clusters_by_release=clusters_by_release,
     )
 
@@ -233,7 +233,9 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
         has_versions=bool(clusters_by_release),
         risks=risks,
         due_count=_count_due(risks),
-        coverage=summarize_coverage({cluster.name: await read_all_checks(request, cluster)}),
+        coverage=summarize_coverage(
+            {cluster.name: await read_all_checks(request, cluster)}, request.app[ZKDASH].ensemble.latest
+        ),
         servers=servers,
         verdict=status.verdict,
         chosen_servers=chosen_servers,

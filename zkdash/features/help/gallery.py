@@ -11,6 +11,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.events import Cause, Severity, State
 from zkdash.common.spans import HOUR_MS
+from zkdash.ensemble.refusals import DONE, TO_DO, Refusals
 from zkdash.ensemble.samples import ServerRole
 from zkdash.status.maintenance import Maintenance
 from zkdash.status.uptime import Period
@@ -54,6 +55,7 @@ async def show_gallery(request: web.Request) -> web.Response:
         failures=FAILURES,
         pages=ExamplePagination(),
         commands=commands("zk1:2181", "/apps/shop", 3),
+        refusals=Refusals(cluster="prod", progress_by_server={"zk1": DONE, "zk2": TO_DO}),
         long=LONG_SERVER_NAME,
         long_path=LONG_PATH,
         at_ms=EXAMPLE_TIME,

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from itertools import chain
-
 from zkdash.access.permissions import Permissions
 from zkdash.common.clock import now_ms
-from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.ensemble.refusals import find_refusals
 from zkdash.features.overview.cards import Cards
 from zkdash.web.core import Dashboard
 from zkdash.zookeeper.facts import ClusterFacts
@@ -36,10 +34,4 @@ class GettingStarted:
         if self._cards.has_many_clusters(viewer):
             return []
         clusters = [card.cluster for card in self._cards.list_visible(viewer)]
-        return [cluster for cluster in clusters if _lacks_settings(self._dashboard.ensemble.latest(cluster.name))]
-
-
-def _lacks_settings(ensemble_status: EnsembleStatus | None) -> bool:
-    if ensemble_status is None:
-        return False
-    return any(refusal.settings for refusal in chain.from_iterable(ensemble_status.refusals.values()))
+        return [cluster for cluster in clusters if find_refusals(self._dashboard.ensemble.latest(cluster.name))]

@@ -14,6 +14,8 @@ from markupsafe import Markup
 from multidict import MultiMapping
 
 from zkdash.common.clock import now_ms
+from zkdash.config.grammar import write_item
+from zkdash.ensemble.refusals import find_refusals
 from zkdash.features.recorder.changes import CHANGING_OPERATIONS, Change, Operation
 from zkdash.features.recorder.restore import build_change_commands
 from zkdash.features.recorder.service import Gap, RecorderService
@@ -24,7 +26,7 @@ from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import OPTIONAL_RANGE_WORDS, OptionalRange, parse_event_id, parse_optional_range
 from zkdash.web.core.urls import url_for_cluster, with_query
-from zkdash.web.core.visibility import require_cluster
+from zkdash.web.core.visibility import get_permissions_key, require_cluster
 from zkdash.znodes import data_view
 from zkdash.znodes.commands import ShellCommand
 from zkdash.znodes.diff import Difference, compare_texts
@@ -180,6 +182,11 @@ class ChangeList:
     @property
     def changes(self) -> list[ChangeRow]:
         return [item for item in self.items if isinstance(item, ChangeRow)]
+
+    @property
+    def has_known_clients(self) -> bool:
+        """Whether it's known of any change who made it."""
+        return self.may_see_clients and any(row.change.client or row.change.session is not None for row in self.changes)
 
     @property
     def has_unknown_clients(self) -> bool:
@@ -399,17 +406,42 @@ def _add_difference(
     return replace(row, difference=replace(text_difference, lines=()), note=note)
 
 
-async def _read_and_render_list(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
+class RenderedList(NamedTuple):
+    """The list, and what decides which filters can work."""
+
+    html: Markup = Markup()
+    is_off: bool = False
+    has_known_clients: bool = True
+
+
+def _is_recording_off(change_list: ChangeList, cluster: ClusterReader, query: ChangesQuery) -> bool:
+    """Return whether there's nothing to list because the query's path isn't recorded."""
+    if not cluster.config.record:
+        return not change_list.items
+    recorded_roots = filter(cluster.may_list, cluster.config.record)
+    is_recorded = query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded_roots)
+    return not is_recorded and not change_list.changes
+
+
+async def _read_and_render_list(request: web.Request, cluster: ClusterReader, query: ChangesQuery) -> RenderedList:
     """Render the list. Raises StoreUnavailable."""
-    recorder = app[RECORDER]
+    recorder = request.app[RECORDER]
     change_list = await read_changes(recorder, cluster, query)
     is_unfiltered = query == ChangesQuery(cluster.name)
     writers = await recorder.find_top_writers(cluster.name) if is_unfiltered and change_list.may_see_clients else []
-    return await asyncio.to_thread(_render_list, change_list, writers, cluster, query, app)
+    may_save = get_permissions_key(request).may_save
+    html = await asyncio.to_thread(_render_list, change_list, writers, cluster, query, request.app, may_save=may_save)
+    return RenderedList(html, _is_recording_off(change_list, cluster, query), change_list.has_known_clients)
 
 
 def _render_list(
-    change_list: ChangeList, writers: list[Writer], cluster: ClusterReader, query: ChangesQuery, app: web.Application
+    change_list: ChangeList,
+    writers: list[Writer],
+    cluster: ClusterReader,
+    query: ChangesQuery,
+    app: web.Application,
+    *,
+    may_save: bool,
 ) -> Markup:
     dashboard = app[ZKDASH]
     recorder = app[RECORDER]
@@ -425,7 +457,7 @@ def _render_list(
     has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)
 
     may_see_clients = change_list.may_see_clients
-    missing_answers = recorder.list_missing_answers(cluster.name) if may_see_clients else ()
+    writers_report = ServersReport(gaps=recorder.list_missing_answers(cluster.name) if may_see_clients else ())
     return fragment(
         "recorder/_list.html",
         cluster=cluster,
@@ -434,14 +466,18 @@ def _render_list(
         change_list=change_list,
         could_be_observer=has_several_servers and cluster.config.observer is None,
         recorded_roots=recorded_roots,
-        is_recorded=query.path == "/" or any(_subtrees_overlap(query.path, root) for root in recorded_roots),
+        is_off=_is_recording_off(change_list, cluster, query),
+        may_save=may_save,
+        written_path=write_item(query.path),
         is_live=query.includes_now and not problems and not has_open_gap,
         writers=writers,
         application_at=lambda path: find_application_title(dashboard.apps.latest(cluster.name), path),
         names_by_session=find_client_names(app, cluster, change_list) if may_see_clients else {},
         recording_problems=problems if may_see_clients else [],
         observed_server=recorder.get_observed_server(cluster.name) if may_see_clients else "",
-        writers_report=ServersReport(gaps=missing_answers),
+        writers_report=writers_report,
+        # The report is as old as the last change, but the probes notice when the servers have restarted.
+        refusals=find_refusals(status) if any(gap.is_refused for gap in writers_report.gaps) else None,
     )
 
 
@@ -476,6 +512,7 @@ async def show_changes(request: web.Request) -> web.Response:
     check_for_unknown_parameters(request, allowed=FIELDS)
     cluster = require_cluster(request)
     query, problems = parse_changes_query(cluster.name, request.query)
+    changes = RenderedList() if problems else await _read_and_render_list(request, cluster, query)
     return render(
         request,
         "recorder/page.html",
@@ -486,8 +523,10 @@ async def show_changes(request: web.Request) -> web.Response:
         operations=OPERATION_WORDS,
         ranges=OPTIONAL_RANGE_WORDS,
         typed_fields={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
-        may_see_clients=cluster.may_see_clients(),
-        changes="" if problems else await _read_and_render_list(request.app, cluster, query),
+        has_client_filter=cluster.may_see_clients() and bool(query.client or changes.has_known_clients),
+        changes=changes.html,
+        is_off=changes.is_off
+        and not (query.client or query.operations or query.period.name),  # a filter may hide older ones
         is_filtered=bool(query.client or query.operations or query.period.name or query.path != "/"),
     )
 

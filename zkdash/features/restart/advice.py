@@ -8,7 +8,6 @@ from zkdash.common.words import listed
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.history.state_log import RECENT_RESTARTS_MS
-from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 RULES = (
     "suspended",
@@ -47,6 +46,8 @@ class RestartAdvice:
     next: str = ""
     done: bool = False
     steps: tuple[RestartStep, ...] = ()
+    lacks_uptimes: bool = False
+    """Whether nothing is wrong, but zkdash can't name the next server."""
 
 
 def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str = "") -> RestartAdvice:
@@ -60,11 +61,7 @@ def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str =
     if steps and not remaining_steps and _are_all_serving(status):
         return RestartAdvice("All servers have restarted and are back up.", done=True, steps=steps)
 
-    reason_to_wait = (
-        _advise_on_quorum(status.verdict, has_servers=bool(steps))
-        or _advise_on_servers(status.verdict)
-        or _advise_on_uptimes(status, remaining_steps)
-    )
+    reason_to_wait = _advise_on_quorum(status.verdict, has_servers=bool(steps)) or _advise_on_servers(status.verdict)
     if reason_to_wait:
         return RestartAdvice(reason_to_wait, steps=steps)
     if not remaining_steps:
@@ -72,6 +69,8 @@ def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str =
     is_first_restart = len(remaining_steps) == len(steps)
     if blocker and is_first_restart:
         return RestartAdvice(f"Wait: {blocker}", steps=steps)
+    if advice_on_uptimes := _advise_on_uptimes(status, remaining_steps):
+        return RestartAdvice(advice_on_uptimes, steps=steps, lacks_uptimes=True)
 
     step = remaining_steps[0]
     sentence = _recommend_restart(status.verdict, step.server)
@@ -185,8 +184,8 @@ def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep
 
     if unknown_servers:
         return (
-            f"{listed(unknown_servers)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
-            f"Enable AdminServer, or {advise_on_whitelist()}."
+            f"zkdash can't see when {listed(unknown_servers)} last restarted. "
+            "Restart one server at a time, the leader last, and wait until it's serving again."
         )
     return ""
 

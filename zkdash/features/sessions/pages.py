@@ -11,6 +11,7 @@ from zkdash.common.checks import Outcome
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
+from zkdash.ensemble.refusals import find_refusals
 from zkdash.features.sessions.losses import Loss
 from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_losses, summarize_harmless_sessions
 from zkdash.timeline.events import LaneSegment
@@ -22,7 +23,6 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_whole_cluster, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 
 PAGE_SIZE = 50
 MAX_LISTED_CONNECTIONS = 200
@@ -85,6 +85,7 @@ async def _render_losses_page(
         for result in (visibility.losses_check, visibility.addresses_check)
         if result.outcome is Outcome.NOT_CHECKED
     ]
+    is_refused = any(check.missing_words for check in skipped_checks)
 
     checked_since = visibility.checked_since
     is_page_of_one_client = bool(address)
@@ -106,7 +107,9 @@ async def _render_losses_page(
         could_be_observer=cluster.config.observer is None and not _is_standalone(request, cluster),
         checked_since=checked_since,
         not_checked=skipped_checks[0] if skipped_checks else None,
-        commands_to_allow=list_commands_to_allow(),
+        refusals=find_refusals(request.app[ZKDASH].ensemble.latest(cluster.name), skipped_checks)
+        if is_refused
+        else None,
         unwatched_periods=unwatched_periods,
         **content,
     )

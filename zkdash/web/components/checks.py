@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from zkdash.common.checks import CheckResult, Outcome
-from zkdash.common.words import as_sentence
+from zkdash.common.words import as_sentence, count
+from zkdash.ensemble.refusals import Refusals, find_refusals
+from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 
 ReadChecks = Callable[[web.Request, ClusterReader], Awaitable[Sequence[CheckResult]]]
 """Returns a feature's latest results. It asks no server, because open pages call it every few seconds."""
@@ -38,8 +39,8 @@ class Coverage:
     clusters_by_skipped_title: Mapping[str, Sequence[str]]
     gaps: Sequence[Gap]
     """Only for a single cluster, because the reasons name servers."""
-    missing_commands: str
-    """What to append to the whitelist; "" if no command was refused."""
+    refusals: Refusals | None
+    """None if no command was refused."""
     refusing_clusters: Sequence[str]
     counted_at: int | None
 
@@ -52,6 +53,15 @@ class Coverage:
         return len({cluster for clusters in self.clusters_by_skipped_title.values() for cluster in clusters})
 
     @property
+    def result(self) -> str:
+        """How many checks ran, in a few words."""
+        if self.cluster_count == 1:
+            return f"{len(self.checked)} of {count(self.total, 'check')} ran"
+        if self.incomplete_cluster_count:
+            return f"Some checks were skipped on {count(self.incomplete_cluster_count, 'cluster')}"
+        return "All checks ran"
+
+    @property
     def skipped_titles_by_clusters(self) -> dict[tuple[str, ...], list[str]]:
         """The skipped checks, merged if they were skipped in the same clusters."""
         titles_by_clusters: dict[tuple[str, ...], list[str]] = {}
@@ -60,7 +70,9 @@ class Coverage:
         return titles_by_clusters
 
 
-def summarize_coverage(results_by_cluster: Mapping[str, Sequence[CheckResult]]) -> Coverage:
+def summarize_coverage(
+    results_by_cluster: Mapping[str, Sequence[CheckResult]], get_status: Callable[[str], EnsembleStatus | None]
+) -> Coverage:
     """Return what was and wasn't checked, and the one change of the whitelist that helps."""
     all_results = [result for results in results_by_cluster.values() for result in results]
     clusters_by_skipped_title: dict[str, list[str]] = {}
@@ -74,17 +86,21 @@ def summarize_coverage(results_by_cluster: Mapping[str, Sequence[CheckResult]]) 
     for title, cluster_count in checked.most_common():
         checked_titles_by_cluster_count.setdefault(cluster_count, []).append(title)
 
-    missing_commands = [command for result in all_results for command in result.missing_words]
+    refusing_clusters = [
+        cluster for cluster, results in results_by_cluster.items() if any(one.missing_words for one in results)
+    ]
+    refusals = Refusals() if refusing_clusters else None
+    if refusing_clusters and len(results_by_cluster) == 1:
+        refusals = find_refusals(get_status(refusing_clusters[0]), all_results)
+
     return Coverage(
         cluster_count=len(results_by_cluster),
         checked=list(checked),
         checked_titles_by_cluster_count=checked_titles_by_cluster_count,
         clusters_by_skipped_title=clusters_by_skipped_title,
         gaps=group_by_reason(all_results) if len(results_by_cluster) == 1 else (),
-        missing_commands=list_commands_to_allow(missing_commands) if missing_commands else "",
-        refusing_clusters=[
-            cluster for cluster, results in results_by_cluster.items() if any(one.missing_words for one in results)
-        ],
+        refusals=refusals,
+        refusing_clusters=refusing_clusters,
         counted_at=find_oldest_count_time(all_results),
     )
 
@@ -116,5 +132,7 @@ def group_by_reason(results: Iterable[CheckResult]) -> list[Gap]:
     gaps = []
     for explanation, group in results_by_explanation.items():
         since = max((result.since for result in group if result.since is not None), default=None)
+        if group[0].missing_words:
+            since = None  # it's a setting, so the time would only be that of zkdash's start
         gaps.append(Gap(tuple(result.title for result in group), explanation, since))
     return gaps

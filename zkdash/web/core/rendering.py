@@ -31,6 +31,7 @@ from zkdash.common.words import count, format_exact_size, format_size
 from zkdash.config import Config
 from zkdash.config.sign_in_file import explain_why_unavailable, list_own_files
 from zkdash.ensemble.names import add_server_ids, map_to_brief_names, name_servers_on_shared_hosts
+from zkdash.ensemble.refusals import Refusals, do_all_refuse_mntr, find_refusals, find_refusals_in_report
 from zkdash.web.core import (
     DEMO_PANEL,
     LIVE,
@@ -55,9 +56,11 @@ from zkdash.web.core.template_loader import UnindentingLoader, remove_indentatio
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleClusters, get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
+from zkdash.znodes.holders import ServersReport
 from zkdash.znodes.huge_lists import estimate_heap_mb
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
+from zkdash.zookeeper.admin.whitelist import KEEP_EXISTING_WORDS
 
 L = get_logger(__name__)
 _warn_of_failed_template = RepeatedWarning(L, "A plugin's template failed.")
@@ -214,6 +217,8 @@ def _add_globals(env: jinja2.Environment) -> None:
         rule_event_level=words.choose_rule_event_level,
         delivery_word=words.name_delivery_state,
         delivery_icons=words.STATE_ICONS,
+        keep_existing_words=KEEP_EXISTING_WORDS,
+        refusals_of_several_clusters=Refusals(),
         pid=os.getpid,
         render_plugin_template=render_plugin_template,
     )
@@ -326,6 +331,8 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "label": visible_to(request).clusters.label,
         "server_ids": lambda cluster: name_servers_on_shared_hosts(request.app[ZKDASH].ensemble.latest(cluster)),
         "server_names": lambda cluster: map_to_brief_names(request.app[ZKDASH].ensemble.latest(cluster)),
+        "find_refusals": partial(_find_refusals, request),
+        "refuses_mntr": lambda cluster: do_all_refuse_mntr(request.app[ZKDASH].ensemble.latest(cluster)),
         "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "menu_silences": partial(find_menu_silences, visible_to(request)),
         "board": request.app[FRAME_RENDERER],
@@ -348,6 +355,12 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }
+
+
+def _find_refusals(request: web.Request, cluster: str, report: ServersReport | None = None) -> Refusals | None:
+    """Return which commands a cluster's servers have refused for a report, or else to the probes."""
+    status = request.app[ZKDASH].ensemble.latest(cluster)
+    return find_refusals(status) if report is None else find_refusals_in_report(status, report)
 
 
 def _format_setup_command(config: Config) -> str:

@@ -132,6 +132,8 @@ class CommandFailure:
     is_probe_timeout: bool = False
     is_tls_failure: bool = False
     received_bytes: int = 0
+    admin_attempt: str = field(default="", compare=False)
+    """See AdminServerUnreachable."""
 
     @property
     def is_cut_off(self) -> bool:
@@ -196,6 +198,7 @@ def to_command_failure(
         is_probe_timeout=isinstance(last_failure, ProbeTimeout),
         is_tls_failure=isinstance(last_failure, TlsFailed),
         received_bytes=received_bytes,
+        admin_attempt=last_failure.attempt if isinstance(last_failure, AdminServerUnreachable) else "",
     )
 
 
@@ -255,6 +258,14 @@ class CommandError(Exception):
 
 class CommandRejected(CommandError):
     """An AdminServer answered with an error, for example because its version lacks the command."""
+
+
+class AdminServerUnreachable(CommandError):
+    """No connection to an AdminServer could be made. `attempt` has its URL and the reason."""
+
+    def __init__(self, url: str, reason: str) -> None:
+        super().__init__(FailureReason.NO_ADMIN_SERVER, f"no AdminServer at {url} ({reason})")
+        self.attempt = f"{url}: {reason}"
 
 
 class LateAnswer(CommandError):

@@ -24,6 +24,7 @@ from zkdash.common.tls import get_https_context
 from zkdash.zookeeper.addresses import resolve
 from zkdash.zookeeper.admin import (
     EXPENSIVE_COMMANDS,
+    AdminServerUnreachable,
     ByteCounter,
     Command,
     CommandAnswer,
@@ -236,8 +237,7 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
         reason = ""
         if isinstance(network_error, OSError) and not isinstance(error, TimeoutError):
             reason = to_command_error(network_error).reason
-        message = f"no AdminServer at {admin_url} ({reason or 'no connection'})"
-        raise CommandError(FailureReason.NO_ADMIN_SERVER, message) from None
+        raise AdminServerUnreachable(admin_url, reason or "no connection") from None
     except (aiohttp.ClientError, ValueError):
         raise CommandError(FailureReason.NONSENSE, f"{admin_url} doesn't respond like an AdminServer") from None
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.support.fakes.webhook import HookSink
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble
 from zkdash.common.sentences import Sentence
+from zkdash.features.alerts.receiver_form import _ON_BY_CHOICE
 
 pytestmark = pytest.mark.zookeeper
 
@@ -61,3 +63,50 @@ def test_pager_that_asks_gets_one_early_page_and_one_recovery(
     events = [hit.json() for hit in pager.hits]
     assert [event["event_action"] for event in events[:3]] == ["trigger", "trigger", "resolve"]
     assert len({event["dedup_key"] for event in events}) == 1
+
+
+def read_promise(dash: ZkDashProcess, rule: str) -> tuple[set[str], str]:
+    """Return the receivers that Rules names on a rule's line, and the note beside them."""
+    row = dash.get("/alerts/rules").text.partition(f'id="rule-{rule}"')[2].partition("</summary>")[0]
+    names, _, note = row.partition("Notifies </span>")[2].partition('<span class="rule__note">')
+    return set(re.findall(r"\w+", names.partition("<")[0])), " ".join(note.partition("<")[0].split())
+
+
+def test_rules_page_says_what_each_choice_of_the_form_gets(
+    own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]
+) -> None:
+    def list_notified(rule: str) -> set[str]:
+        return {choice for choice in sinks for message in read(choice) if rule in list_rules(message)}
+
+    def list_told_of_no_quorum() -> set[str]:
+        return {choice for choice in sinks for message in read(choice) if "c has no quorum" in message["title"]}
+
+    def read(choice: str) -> list[dict]:
+        return [hit.json()["data"] for hit in sinks[choice].hits]
+
+    def list_rules(message: dict) -> list[str]:
+        return [incident["rule"] for incident in message["incidents"]]
+
+    with ExitStack() as stack:
+        sinks = {choice: stack.enter_context(HookSink().serving()) for choice in _ON_BY_CHOICE}
+        config = f"[zookeeper]\nadmin = off\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
+        config += "[rules]\nserver_down = for 2s\nquorum_at_risk = for 1s\n"
+        for choice, on in _ON_BY_CHOICE.items():
+            config += f"[alert:{choice}]\nurl = {sinks[choice].url}\ngroup_wait = 0\n" + (f"on = {on}\n" if on else "")
+        dash = zkdash(f"c={own_ensemble.hosts}", config=config).start()
+        dash.wait_for(lambda: dash.api("/clusters/c/ensemble")["serving"] == 3, patience_s(), "all servers")
+        dash.wait_state("c", "CONNECTED")
+        promised = {rule: read_promise(dash, rule)[0] for rule in ("quorum-at-risk", "server-down", "lost")}
+        promised_no_quorum, note = read_promise(dash, "no-leader")
+
+        leader = own_ensemble.leader()
+        own_ensemble.followers()[0].kill()
+        for rule in ("quorum-at-risk", "server-down"):
+            dash.wait_for(lambda rule=rule: list_notified(rule) >= promised[rule], patience_s(), f"messages on {rule}")
+        leader.kill()
+        dash.wait_for(lambda: list_notified("lost") >= promised["lost"], patience_s(), "messages on the outage")
+
+    assert {rule: list_notified(rule) for rule in promised} == promised
+    assert list_told_of_no_quorum() == promised_no_quorum == set(sinks)
+    assert note == "lost only once the session is LOST"
+    assert [message["state"] for message in read("lost")] == ["LOST"]

@@ -132,3 +132,22 @@ def test_without_saving_the_lines_to_copy_stay_and_nothing_is_sent(zkdash, old):
     assert dash.get(NEW).headers["location"] == "/alerts/receivers"
     assert [submit(dash, NEW, action, url=old.url).status for action in ("check", "run-hook", "save")] == [403] * 3
     assert old.hits == []
+
+
+def test_rules_lead_to_where_a_receiver_for_lost_sessions_can_get_more(zkdash, old):
+    def find_link(dash):
+        link = re.search(r'href="([^"]+)">\s*Send critical alerts to', dash.get("/alerts/rules").text)
+        return link and link[1]
+
+    dash = zkdash(f"gone=127.0.0.1:{free_port()}", config=SAVING).start()
+    submit(dash, NEW, "save", url=old.url, name="hook", send="lost")
+    assert find_link(dash) == EDIT
+    submit(dash, EDIT, "save", stamp=read_stamp(dash), send="critical")
+    assert find_link(dash) is None
+
+    submit(dash, EDIT, "remove", stamp=read_stamp(dash))
+    dash.configure(SAVING + old.config(on="LOST, RECOVERED"))
+    dash.sighup()
+    assert dash.wait_for(lambda: find_link(dash), 0, "the reload") == "/alerts/routes/sink#send-critical"
+    line = 'id="send-critical".*zkdash.conf.*on = LOST, CRITICAL, RECOVERED<'
+    assert re.search(line, dash.get("/alerts/routes/sink").text, re.DOTALL)

@@ -26,30 +26,43 @@ class Phrase(NamedTuple):
 
 def describe_route(route: AlertConfig) -> Iterator[Phrase]:
     """Yield, for example, "Gets critical alerts and recoveries for all clusters." in parts."""
-    if route.on in _ONLY_LOSSES and not route.severities and not route.weekly:
+    yield Phrase("Notified " if _gets_only_losses(route) else "Gets ")
+    yield from _describe_what_is_sent(route)
+    yield Phrase(".")
+
+
+def describe_route_after_name(route: AlertConfig) -> str:
+    """Return what follows a route's name, without a full stop: "gets critical alerts for all clusters"."""
+    verb = "is notified " if _gets_only_losses(route) else "gets "
+    return verb + "".join(phrase.text for phrase in _describe_what_is_sent(route))
+
+
+def _gets_only_losses(route: AlertConfig) -> bool:
+    return route.on in _ONLY_LOSSES and not route.severities and not route.weekly
+
+
+def _describe_what_is_sent(route: AlertConfig) -> Iterator[Phrase]:
+    if _gets_only_losses(route):
         yield from _describe_losses(route)
     elif notifications := describe_notifications(route):
-        yield Phrase("Gets ")
         yield Phrase(notifications, is_strong=True)
         yield from _describe_clusters(route)
         yield from _describe_delays(route)
     else:
-        yield Phrase("Gets ")
         yield Phrase("only alerts that are escalated to it", is_strong=True)
 
     if route.escalate_to:
         yield Phrase(", and escalates to ")
         yield Phrase(route.escalate_to, is_route=True)
         yield Phrase(f" after {format_duration(round((route.escalate_after_s or 0) * 1000))}")
-    yield Phrase(".")
 
 
 def _describe_losses(route: AlertConfig) -> Iterator[Phrase]:
     if route.clusters == ("*",):
-        yield Phrase("Notified when ")
+        yield Phrase("when ")
         yield Phrase("any cluster", is_strong=True)
     else:
-        yield Phrase(f"Notified when a cluster {'tagged' if route.selector.has_tags else 'matching'} ")
+        yield Phrase(f"when a cluster {'tagged' if route.selector.has_tags else 'matching'} ")
         yield Phrase(", ".join(route.clusters), is_strong=True)
     yield from _describe_labels(route)
     yield Phrase(" is LOST", is_strong=True)
@@ -75,6 +88,13 @@ def _describe_delays(route: AlertConfig) -> Iterator[Phrase]:
         yield Phrase(f", once an alert has lasted {format_duration(round(route.for_s * 1000))}")
     if route.hours:
         yield Phrase(", during its active hours")
+
+
+def add_critical_to_on(route: AlertConfig) -> str:
+    """Return the `on` with which a route for lost sessions would also get critical alerts; empty for other routes."""
+    if not _gets_only_losses(route):
+        return ""
+    return ", ".join(trigger for trigger in TRIGGERS if trigger in {*route.on, "CRITICAL"})
 
 
 def summarise_notifications(route: AlertConfig) -> str:

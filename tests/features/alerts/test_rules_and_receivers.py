@@ -154,7 +154,54 @@ async def test_route_that_only_gets_recoveries_does_not_count_as_notified(shared
 
     assert (await read_line(shared_site, "rule-lost")).endswith("Nobody")
     assert (await read_rule(shared_site, "rule-lost")).endswith("after when resolved")
-    assert "No rules are firing 0 of " in to_words(await shared_site.text("/alerts/rules"))
+    assert "No rules are firing after gets recoveries from lost" in to_words(await shared_site.text("/alerts/rules"))
+
+
+@pytest.mark.parametrize(
+    ("on", "end_of_line"),
+    [
+        ("LOST RECOVERED", "Notifies hook once the session is LOST"),
+        ("lost", "Notifies hook once the session is LOST"),
+        ("LOST no-leader", "Notifies hook"),
+        ("LOST CRITICAL RECOVERED", "Notifies hook"),
+        ("*", "Notifies hook"),
+        ("RECOVERED", "Notifies Nobody"),
+        ("never-connected", "Notifies Nobody"),
+    ],
+)
+@READS
+async def test_lost_quorum_notifies_the_receivers_of_lost_sessions(
+    shared_site: Site, on: str, end_of_line: str
+) -> None:
+    change_routes(shared_site, route("http://hook.example", "hook", on=frozenset(on.split())))
+
+    assert (await read_line(shared_site, "rule-no-leader")).endswith(end_of_line)
+
+
+@READS
+async def test_only_receiver_has_a_sentence_and_groups_begin_with_what_matters(shared_site: Site) -> None:
+    change_routes(shared_site, route("http://hook.example", "hook", on=frozenset({"LOST", "RECOVERED"})))
+    page = await shared_site.text("/alerts/rules")
+
+    assert "hook is notified when any cluster is LOST, and when it's back" in " ".join(Page(page).text.split())
+    sent, unsent, _off = map(to_words, re.findall('<details class="rule-group".*?</summary>', page, re.DOTALL))
+    assert sent == (
+        "5 rules No quorum or down, unreachable, no response, never connected, session replaced "
+        "Notifies hook once the session is LOST"
+    )
+    assert unsent.endswith("Server down, data loss, sync timeout, multiple leaders… Notifies Nobody")
+
+    limit_to(shared_site, "acme")
+    assert not re.search("is notified when|Send critical", await shared_site.text("/alerts/rules"))
+
+
+async def test_lost_quorum_that_fires_before_the_session_is_lost_names_who_will_hear_of_it(site: Site) -> None:
+    change_routes(site, route("http://hook.example", "hook", on=frozenset({"LOST"})))
+    await fire(site, "shop", "no-leader", Severity.CRITICAL)
+    await fire(site, "shop", "server-down", Severity.WARNING, "zk:2182")
+
+    assert (await read_line(site, "firing-no-leader")).endswith("Notifies hook once the session is LOST")
+    assert (await read_line(site, "firing-server-down")).endswith("Nobody")
 
 
 @READS

@@ -12,13 +12,13 @@ from aiohttp import web
 
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage, read_events_since, replay
-from zkdash.alerts.roles import get_group_interval_s
+from zkdash.alerts.roles import get_group_interval_s, runs_command
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.common.words import listed
 from zkdash.config.alerts import AlertConfig
-from zkdash.config.route_words import describe_route
+from zkdash.config.route_words import add_critical_to_on, describe_route
 from zkdash.features.alerts.delivery_rows import read_delivery_list
 from zkdash.features.alerts.receivers import Sources, read_receiver
 from zkdash.store.deliveries import DeliveryFilter
@@ -79,6 +79,7 @@ async def show_route(request: web.Request) -> web.Response:
         route=route,
         group_interval_s=get_group_interval_s(route),
         sentence=list(describe_route(route)),
+        on_with_critical=suggest_sending_critical(route),
         receiver=receiver,
         sources=Sources(visible.unfiltered.config),
         where=visible.alerts.describe_receiver(route),
@@ -90,6 +91,11 @@ async def show_route(request: web.Request) -> web.Response:
         name=forms.read_remembered_name(request),
         may_test=get_permissions(request).operates_some,
     )
+
+
+def suggest_sending_critical(route: AlertConfig) -> str:
+    """Return the `on` that adds critical alerts to a route for lost sessions. A command may restart servers."""
+    return "" if runs_command(route) else add_critical_to_on(route)
 
 
 async def send_test(request: web.Request) -> web.Response:

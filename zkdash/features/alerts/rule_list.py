@@ -10,7 +10,16 @@ from dataclasses import dataclass, field, replace
 from aiohttp import web
 
 from zkdash.alerts.causes import get_group_key
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_ANSWER, SUSPENDED, Incident, is_about_one_cluster
+from zkdash.alerts.incidents import (
+    CLUSTER_IS_GONE,
+    LOST,
+    NO_ANSWER,
+    NO_LEADER,
+    SERVER_DOWN,
+    SUSPENDED,
+    Incident,
+    is_about_one_cluster,
+)
 from zkdash.alerts.outage_routes import list_clusters_without_route_for_lost
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
@@ -18,7 +27,8 @@ from zkdash.common.events import NO_ANSWER_S, Severity
 from zkdash.common.priority import in_slices
 from zkdash.common.words import count
 from zkdash.config import Config
-from zkdash.config.alerts import AlertConfig, AlertingConfig
+from zkdash.config.alerts import SESSION_LOSS_RULES, AlertConfig, AlertingConfig
+from zkdash.config.route_words import describe_route_after_name
 from zkdash.config.rules import (
     ZNODE_RULE,
     RuleConfig,
@@ -29,6 +39,8 @@ from zkdash.config.rules import (
     default_rule_settings,
 )
 from zkdash.ensemble.names import name_servers_briefly
+from zkdash.features.alerts.receivers import Sources
+from zkdash.features.alerts.routes import suggest_sending_critical
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove, format_amount
@@ -40,6 +52,9 @@ from zkdash.web.core.visibility import Visible, visible_to
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _MAX_SHOWN_ALERTS = 10
+_OUTAGE_RULES = (NO_LEADER, *SESSION_LOSS_RULES)
+_MOST_IMPORTANT_RULES = (*_OUTAGE_RULES, SERVER_DOWN, "data-lost", "sync-timeout", "several-leaders")
+"""A group names these first."""
 _ZNODE_CONDITIONS = {
     "missing": "Missing",
     "exists": "Exists",
@@ -57,10 +72,12 @@ ClustersBySeverity = Mapping[Severity, set[str]]
 
 @dataclass(frozen=True, slots=True)
 class Recipient:
-    """A route that asks for a rule, and its restrictions, such as "critical only"."""
+    """A route that hears of a rule, and its restrictions, such as "critical only"."""
 
     route: AlertConfig
     restrictions: Sequence[str]
+    waits_for_loss: bool
+    """Whether it's about an outage, of which the route only hears once zkdash's session is LOST."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +96,7 @@ class Firing:
     """The most severe ones."""
     total: int
     receivers: Sequence[str]
-    """The routes that match one of them, with the severity that it has now."""
+    """The routes that hear of one of them, with the severity that it has now."""
     receivers_of_problem: Sequence[str]
     """The routes that match any alert with the same cause."""
     unrouted_count: int
@@ -119,6 +136,11 @@ class RuleRow:
         """The routes that it would notify when it fires."""
         return tuple(recipient.route.name for recipient in self.recipients if recipient.route.notifies_firing)
 
+    @property
+    def receivers_once_lost(self) -> tuple[str, ...]:
+        """Those of them that don't hear of an outage that the session survives."""
+        return tuple(each.route.name for each in self.recipients if each.route.notifies_firing and each.waits_for_loss)
+
 
 async def list_rules(request: web.Request) -> web.Response:
     """GET /alerts/rules?q="""
@@ -126,6 +148,9 @@ async def list_rules(request: web.Request) -> web.Response:
     visible = visible_to(request)
     clusters = visible.clusters.names()
     rows = await RuleList(visible).build_rows() if clusters else []
+    may_hide_routes = not (visible.permissions.sees_every_cluster and visible.policy.receivers)
+    routes = visible.alerts.routes()
+    only_route = routes[0] if len(routes) == 1 and not may_hide_routes else None
     return render(
         request,
         "alerts/rules.html",
@@ -135,17 +160,28 @@ async def list_rules(request: web.Request) -> web.Response:
         cluster_count=len(clusters),
         lost_in_silence=_list_clusters_with_unheard_outages(visible),
         may_hide_rules=not visible.permissions.sees_everything,
-        may_hide_routes=not (visible.permissions.sees_every_cluster and visible.policy.receivers),
+        may_hide_routes=may_hide_routes,
+        only_route=only_route,
+        what_it_gets=describe_route_after_name(only_route) if only_route else "",
+        may_get_critical=bool(only_route and suggest_sending_critical(only_route)),
+        sources=Sources(visible.unfiltered.config),
         wanted=query.text("q"),
     )
 
 
 def _group_by_receivers(rows: Iterable[RuleRow]) -> list[list[RuleRow]]:
-    """Return those with the most receivers first, and those that are off last. Each begins with its most severe."""
-    groups: dict[tuple[bool, tuple[str, ...]], list[RuleRow]] = defaultdict(list)
-    for row in sorted(rows, key=lambda row: row.severities[0].rank if row.severities else 0):
-        groups[bool(row.severities), row.receivers].append(row)
+    """Return those with the most receivers first, and those that are off last. Each begins with its most important."""
+    groups: dict[tuple[bool, tuple[str, ...], tuple[str, ...]], list[RuleRow]] = defaultdict(list)
+    for row in sorted(rows, key=_rank_by_importance):
+        groups[bool(row.severities), row.receivers, row.receivers_once_lost].append(row)
     return sorted(groups.values(), key=lambda group: (not group[0].severities, -len(group[0].receivers)))
+
+
+def _rank_by_importance(row: RuleRow) -> tuple[int, int]:
+    severity_rank = row.severities[0].rank if row.severities else 0
+    if row.rule in _MOST_IMPORTANT_RULES:
+        return severity_rank, _MOST_IMPORTANT_RULES.index(row.rule)
+    return severity_rank, len(_MOST_IMPORTANT_RULES)
 
 
 def _list_clusters_with_unheard_outages(visible: Visible) -> list[str]:
@@ -197,12 +233,15 @@ class RuleList:
             self._neighbours_by_route[route.name] = own.union(*(paths_by_cluster[name] for name in own))
 
         async for alert in in_slices(self._alerts):
-            self._routes_by_alert[alert.id] = routes = {
-                route.name
-                for route in self._routes
-                if route.notifies_firing and route_matches_incident(route, alert, self._lookup)
-            }
+            routes = self._find_routes_of(alert)
             self._routes_by_problem[get_group_key(alert, self._lookup)] |= routes
+            if alert.rule == NO_LEADER:
+                routes |= self._find_routes_of(replace(alert, rule=LOST, all_paths=True))
+            self._routes_by_alert[alert.id] = routes
+
+    def _find_routes_of(self, alert: Incident) -> set[str]:
+        matching = (route for route in self._routes if route_matches_incident(route, alert, self._lookup))
+        return {route.name for route in matching if route.notifies_firing}
 
     def _build_row(self, rule: IncidentType) -> RuleRow:
         clusters_by_settings: dict[RuleConfig | None, list[str]] = defaultdict(list)
@@ -258,7 +297,10 @@ class RuleList:
     def _summarize_firing(self, alerts: Sequence[Incident]) -> Firing | None:
         if not alerts:
             return None
-        routes_of_problems = [self._routes_by_problem[get_group_key(alert, self._lookup)] for alert in alerts]
+        routes_of_problems = [
+            self._routes_by_alert[alert.id] | self._routes_by_problem[get_group_key(alert, self._lookup)]
+            for alert in alerts
+        ]
         return Firing(
             shown=[FiringAlert(alert, self._name_subject(alert)) for alert in alerts[:_MAX_SHOWN_ALERTS]],
             total=len(alerts),
@@ -291,13 +333,17 @@ class RuleList:
         clusters_by_route = self._neighbours_by_route if is_shared else self._clusters_by_route
         recipients = []
         for route in self._routes:
+            # A lost quorum ends the session, and the message about that says "has no quorum".
+            waits_for_loss = rule in _OUTAGE_RULES and not route.asks_for(NO_LEADER, Severity.CRITICAL)
+            sent_rule = LOST if rule == NO_LEADER and waits_for_loss else rule
             routed = {
                 severity: common
                 for severity, clusters in clusters_by_severity.items()
-                if (common := clusters & clusters_by_route[route.name]) and route.asks_for(rule, severity)
+                if (common := clusters & clusters_by_route[route.name]) and route.asks_for(sent_rule, severity)
             }
             if routed and (route.notifies_firing or route.notifies_resolved):
-                recipients.append(Recipient(route, _list_restrictions(route, routed, clusters_by_severity)))
+                restrictions = _list_restrictions(route, routed, clusters_by_severity)
+                recipients.append(Recipient(route, restrictions, waits_for_loss))
         return recipients
 
 

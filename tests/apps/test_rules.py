@@ -82,6 +82,20 @@ async def test_departures_and_new_leaders_are_logged_immediately() -> None:
     assert (judge.log[-1].subject, judge.log[-1].reason) == ("kafka", "Kafka has changed")
 
 
+@pytest.mark.parametrize("named", [True, False])
+async def test_two_kafkas_are_told_apart_by_those_who_may_see_their_paths(named: bool) -> None:
+    (down,), (up,) = (await known("kafka-broker-down", "kafka")).statuses, (await known("kafka", "kafka")).statuses
+    other = replace(up, application=replace(up.application, root="/east"))
+    judge = Judge(named=named)
+    for status in (up, down, up):
+        applications = ClusterApplications((status, other), at=1)
+        judge.rules.record_changes("prod", applications)
+        judge.watch(applications, 40)
+
+    assert [one.cause for one in judge.log] == [Cause.APPLICATION, Cause.FIRING, Cause.APPLICATION, Cause.RESOLVED]
+    assert all(one.reason.startswith("Kafka at /kafka: " if named else "Kafka has ") for one in judge.log)
+
+
 async def test_changes_during_an_outage_are_logged_without_an_exact_time() -> None:
     judge, down, up = Judge(), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
     last = replace(up, statuses=(replace(up.statuses[0], at=1_767_225_600_000),))

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import product
 from typing import Any
 
-from zkdash.apps.application import ApplicationStatus, ClusterApplications
+from zkdash.apps.application import ApplicationStatus, ClusterApplications, name_application
 from zkdash.apps.changes import describe_changes, describe_phase_change, shows_all_members
 from zkdash.apps.rules import (
     APPLICATION_RULES,
@@ -269,7 +269,8 @@ class ApplicationRules(ContentRules):
         self, cluster: str, current: ApplicationStatus, changes: list[str], unobserved_since: int | None = None
     ) -> None:
         title = current.application.type.title
-        description = Phrase(f"{title}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
+        name = name_application(current.application, self._last_statuses_by_cluster[cluster].values())
+        description = Phrase(f"{name}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
         time_note = f", sometime after {format_iso_time(unobserved_since)}" if unobserved_since is not None else ""
 
         subject = to_incident_subject(current.application, with_path=self._may_name_paths(cluster))

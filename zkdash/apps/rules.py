@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
+from zkdash.apps.application import name_application
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
@@ -63,7 +64,7 @@ def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: R
         if reason := explain_dismissal(status, rule, evidence.states):
             evaluations[subject] = Evaluation.unwatched(reason)
         elif status.is_monitored:
-            evaluations[subject] = _evaluate_application(status, rule=rule, settings=settings, now=evidence.now)
+            evaluations[subject] = _evaluate_application(status, rule=rule, settings=settings, evidence=evidence)
     return evaluations
 
 
@@ -83,7 +84,10 @@ def explain_dismissal(status: ApplicationStatus, rule: str, states: Mapping[Rule
     return FORGOTTEN_REASON if any(dismissal.at >= state.since for dismissal in dismissals) else ""
 
 
-def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataEvaluation:
+def _evaluate_application(
+    status: ApplicationStatus, *, rule: str, settings: RuleConfig, evidence: ApplicationEvidence
+) -> DataEvaluation:
+    now = evidence.now
     if not status.is_checked or status.outdated:
         return DataEvaluation(is_true=None, at=status.at)
 
@@ -97,6 +101,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
             findings.append(_Finding(severity, f"{timed_problem.text} {format_duration(now - timed_problem.since)}"))
 
     title = status.application.type.title
+    name = name_application(status.application, evidence.applications.statuses)
     if findings:
         worst = min(findings, key=lambda finding: finding.severity.rank)
         more_problems = f". {count(len(findings) - 1, 'more problem')}" if len(findings) > 1 else ""
@@ -104,7 +109,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
             is_true=True,
             severity=worst.severity,
             summary=Phrase(
-                f"{title}: {worst.text}{more_problems}",
+                f"{name}: {worst.text}{more_problems}",
                 instead=f"{title} has {count(len(findings), 'problem')}",
                 path="/",
             ),
@@ -123,7 +128,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
     if any(_find_severity_of_duration(now - timed_problem.earliest, settings) for timed_problem in timed_problems):
         return DataEvaluation(is_true=None, at=status.at)  # zkdash hasn't watched for long enough to know
 
-    summary = Phrase(f"{title}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
+    summary = Phrase(f"{name}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
     return DataEvaluation(is_true=False, summary=summary, at=status.at)
 
 

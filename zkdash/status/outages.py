@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import STATE_RULES
 from zkdash.apps.application import application_types
+from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OUTAGE_KINDS, OutageKind, OutageMark
@@ -39,7 +40,7 @@ class Outage:
     rule: str
     """The most significant rule that fired in it."""
     subject: str = ""
-    """That of its first alert, to keep applications apart. It may name a znode, so only the type is shown."""
+    """That of its first alert, to keep applications apart. It may name a znode, which not all readers may see."""
     impact: Impact
     """The worst impact that it had."""
     started_at: int
@@ -147,6 +148,15 @@ class Outage:
     def ids(self) -> Collection[int]:
         """The records that it stands for."""
         return (self.id,)
+
+    def name_application_in_cause(self) -> Outage:
+        """Return it for a reader who may see all znodes, with a cause that tells two Kafkas apart."""
+        if not self.application_title:
+            return self
+        _type_name, _, root = self.subject.partition(" ")
+        subject = f"{self.application_title} at {root}" if root not in ("", "/") else self.application_title
+        predicate = incident_types()[self.rule].firing
+        return replace(self, cause=f"{predicate.format(subject=subject)}.")
 
     def end_as_of(self, now: int) -> int:
         return max(now, self.started_at) if self.ended_at is None else self.ended_at

@@ -14,7 +14,7 @@ from yarl import URL
 from tests.support.builders.changes import change, record
 from tests.support.network.http import OUR_FORM
 from tests.support.until import until
-from tests.support.website.people import Door, grant, may
+from tests.support.website.people import Door, grant, may, person
 from tests.support.website.site import Site, config_of, message, message_with, running_site
 from tests.support.website.trouble import (
     block_writes_briefly,
@@ -23,6 +23,7 @@ from tests.support.website.trouble import (
     report_rule,
     start_maintenance,
 )
+from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
@@ -112,6 +113,18 @@ async def test_steps_of_an_application_say_what_failed_and_leave_out_other_appli
     assert "Kafka problem" in rows
     assert "Flink: no leader" in explanation
     assert "Kafka" not in explanation
+
+
+async def test_outage_of_an_application_names_its_path_to_those_who_see_all_znodes(site: Site) -> None:
+    firing = Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, rule="app-unavailable", subject="kafka /west")
+    site.platform.events.record(replace(firing, severity=Severity.CRITICAL, reason="Offline."))
+    await site.settled()
+    assert "Kafka at /west is partly or fully unavailable." in await site.text("/api/v1/outages")
+
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.VIEWER, ("a-us",), ("/public",))
+    assert "An application is partly or fully unavailable." in await site.text("/api/v1/outages")
+    assert "/west" not in await site.text("/timeline")
 
 
 def test_trouble_of_an_application_has_its_name_and_rows_of_its_own() -> None:

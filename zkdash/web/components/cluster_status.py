@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.apps.application import ApplicationStatus, keep_with_problems, name_application
 from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
@@ -46,7 +46,7 @@ def build_status_view(
     cluster: str,
     condition: ClusterCondition,
     alerts: AlertSummary,
-    applications: Iterable[ApplicationStatus],
+    applications: Sequence[ApplicationStatus],
     *,
     may_name_applications: bool,
 ) -> StatusView:
@@ -54,7 +54,7 @@ def build_status_view(
     problems = tuple(
         ApplicationProblem(
             summarize_problems(status),
-            status.application.type.title,
+            name_application(status.application, applications),
             build_application_url(cluster, status.application),
         )
         for status in keep_with_problems(applications)

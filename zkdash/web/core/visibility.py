@@ -200,9 +200,15 @@ class VisibleOutages:
     """Like `OutageLog`, for visible clusters. Every coroutine raises StoreUnavailable."""
 
     def __init__(
-        self, dashboard: Dashboard, clusters: VisibleClusters, events: VisibleEvents, alerts: VisibleAlerts
+        self,
+        dashboard: Dashboard,
+        permissions: Permissions,
+        clusters: VisibleClusters,
+        events: VisibleEvents,
+        alerts: VisibleAlerts,
     ) -> None:
         self._unfiltered = dashboard.outages
+        self._permissions = permissions
         self._clusters = clusters
         self._events = events
         self._alerts = alerts
@@ -215,14 +221,14 @@ class VisibleOutages:
         return self._keep_if_visible(await self._unfiltered.get(outage_id))
 
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
-        return await self._unfiltered.find(self._limit_to_visible(filters), limit)
+        return self._word_all(await self._unfiltered.find(self._limit_to_visible(filters), limit))
 
     async def find_each(self, *searches: tuple[OutageFilter, int]) -> list[list[Outage]]:
         visible_searches = [(self._limit_to_visible(filters), limit) for filters, limit in searches]
-        return await self._unfiltered.find_each(*visible_searches)
+        return [self._word_all(outages) for outages in await self._unfiltered.find_each(*visible_searches)]
 
     async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
-        return await self._unfiltered.find_page(self._limit_to_visible(filters), limit)
+        return self._word_all(await self._unfiltered.find_page(self._limit_to_visible(filters), limit))
 
     async def read_periods(self, filters: OutageFilter) -> Mapping[str, PeriodsByKind]:
         return await self._unfiltered.read_periods(self._limit_to_visible(filters))
@@ -270,7 +276,14 @@ class VisibleOutages:
         return replace(filters, clusters=self._events.limit_to_visible(filters.clusters))
 
     def _keep_if_visible(self, outage: Outage | None) -> Outage | None:
-        return outage if outage is not None and self._clusters.sees(outage.cluster) else None
+        return self._word(outage) if outage is not None and self._clusters.sees(outage.cluster) else None
+
+    def _word_all(self, outages: Iterable[Outage]) -> list[Outage]:
+        return [self._word(outage) for outage in outages]
+
+    def _word(self, outage: Outage) -> Outage:
+        may_name_root = outage.application_title and self._permissions.sees_whole(outage.cluster)
+        return outage.name_application_in_cause() if may_name_root else outage
 
 
 class Visible:
@@ -288,7 +301,7 @@ class Visible:
         self.status = VisibleStatus(dashboard, self.clusters)
         self.events = VisibleEvents(dashboard, self.clusters, permissions)
         self.alerts = VisibleAlerts(dashboard, self.clusters, permissions)
-        self.outages = VisibleOutages(dashboard, self.clusters, self.events, self.alerts)
+        self.outages = VisibleOutages(dashboard, permissions, self.clusters, self.events, self.alerts)
 
 
 def visible_to(request: web.Request, *, unmask: bool = False) -> Visible:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.builders.verdicts import view_of
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.incidents import STATE_RULES, Incident
@@ -270,3 +271,18 @@ def test_a_split_outage_keeps_its_start_after_a_restart() -> None:
     condition = assess_cluster(given(LOST, ongoing_outages=[rest], joined_outages=join_parts([planned, rest])), NOW)
 
     assert (condition.since, condition.counted_since, condition.outage_id) == (planned.started_at, 90, rest.id)
+
+
+@pytest.mark.parametrize(
+    ("servers", "known", "word"),
+    [
+        ("leader, follower, refuses", "zk3 isn't listed there", "health unknown"),
+        ("leader, follower, refuses", "zk3 isn't listed there; the leader counts 3 in sync", "healthy"),
+        ("leader, follower, refuses", "", "at risk"),
+        ("leader, follower, not reachable", "", "healthy"),
+        ("leader, 2 × follower, refuses", "members not listed", "healthy"),
+        ("leader, 2 × follower", "5 servers vote", "healthy"),
+    ],
+)
+def test_refusing_server_that_never_answered_is_neither_down_nor_fine(servers: str, known: str, word: str) -> None:
+    assert name_problem(assess_cluster(given(ensemble=view_of(servers, known)), NOW)) == word

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.site import Site, running_site
+from zkdash.alerts.causes import IncidentGroup
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem
@@ -100,6 +102,26 @@ async def test_problem_that_outlasts_an_outage_is_not_hidden(site: Site) -> None
 
     assert "1 still active" in await site.text("/alerts/history")
     assert await read_titles(site, "/alerts") == ["a: server down", "a: no quorum or down"]
+
+
+async def test_server_that_was_down_before_an_outage_has_an_entry_of_its_own(site: Site) -> None:
+    start = now_ms() - 100_000
+    record(site, "server-down", start - 120_000, Severity.WARNING, until_at=start + 10_000)
+    await record_outage_with_restart(site, start)
+
+    for path in ("/alerts/history", "/alerts"):
+        assert await read_titles(site, path) == ["a: no quorum or down", "a: server down"]
+
+
+@pytest.mark.parametrize(
+    ("sent_severities", "expected"), [(["warning"], True), (["warning", "critical"], False), ([], False)]
+)
+def test_critical_alert_says_if_it_was_only_sent_as_a_warning(sent_severities: list[str], expected: bool) -> None:
+    notifications = [SimpleNamespace(severity=severity, told_at=1) for severity in sent_severities]
+    unsent = SimpleNamespace(severity="warning", told_at=None)
+    group = IncidentGroup((SimpleNamespace(id=1, severity=Severity.CRITICAL), SimpleNamespace(id=2)))
+
+    assert incident_lists._was_sent_as_warning(group, {1: [unsent], 2: notifications}) is expected
 
 
 async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) -> None:

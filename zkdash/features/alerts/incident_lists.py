@@ -90,6 +90,8 @@ class IncidentRow:
     lost_at_once_text: str
     """Describes clusters that were lost at once."""
     server_names: Mapping[str, str]
+    was_sent_as_warning: bool
+    """Whether it is or was critical, but all its messages were warnings."""
 
     @property
     def related(self) -> list[Incident]:
@@ -388,7 +390,16 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         has_common_reason=_has_common_reason(group),
         lost_at_once_text=lost_at_once_text,
         server_names=name_servers_of_alerts(visible.unfiltered, group.incidents),
+        was_sent_as_warning=data is not None and _was_sent_as_warning(group, data.notifications),
     )
+
+
+def _was_sent_as_warning(group: IncidentGroup, notifications: Mapping[int, list[Notification]]) -> bool:
+    """An alert keeps its highest severity, but a message has that of its time."""
+    sent_severities = set()
+    for alert in group.incidents:
+        sent_severities |= {each.severity for each in notifications.get(alert.id, ()) if each.told_at is not None}
+    return group.first.severity is Severity.CRITICAL and sent_severities == {Severity.WARNING}
 
 
 def _choose_head(group: IncidentGroup, to_acknowledge: Sequence[Incident]) -> Incident:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, group_by_cause
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import STATE_RULES, ClusterLookup, Incident
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
 from zkdash.status.outages import Outage
@@ -24,6 +24,8 @@ _MAX_EXTRA_ALERTS = 50
 _MAX_ACTIVE_ALERTS = 150
 """More than one znode rule can have."""
 _MAX_RESOLVED_ALERTS = 20
+_DATING_ERROR_MS = 5_000
+"""How much later than the failure of its servers an outage may seem to begin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,8 @@ async def group_by_outage(visible: Visible, alerts: Sequence[Incident]) -> list[
 
     groups = []
     async for group in in_slices(by_cause):
-        groups += [_lead_with_worst(part) for part in _split_by_outage(group, outage_by_alert_id)]
+        for with_one_outage in _split_by_outage(group, outage_by_alert_id):
+            groups += [_lead_with_worst(part) for part in _split_off_earlier_problem(with_one_outage)]
     return sorted(groups, key=lambda group: group.first.id, reverse=True)
 
 
@@ -144,6 +147,20 @@ def _split_by_outage(group: IncidentGroup, outage_by_alert_id: Mapping[int, Outa
         at = outage_by_alert_id[alert.id].started_at if alert.id in outage_by_alert_id else alert.opened_at
         parts[bisect_right(later_starts, at)].append(alert)
     return parts.values()
+
+
+def _split_off_earlier_problem(alerts: Sequence[Incident]) -> list[Sequence[Incident]]:
+    """Separate what had already fired when the outage began, such as a dead server. It had its own notification."""
+    outage_began_at = min((alert.began_at for alert in alerts if alert.has_impact), default=0)
+    earlier: list[Incident] = []
+    outage: list[Incident] = []
+    for alert in alerts:
+        is_earlier = alert.opened_at < outage_began_at - _DATING_ERROR_MS and alert.rule not in STATE_RULES
+        (earlier if is_earlier else outage).append(alert)
+
+    if all(is_momentary(alert.rule) for alert in earlier):
+        return [alerts]
+    return [earlier, outage]
 
 
 def _lead_with_worst(alerts: Iterable[Incident]) -> IncidentGroup:

@@ -254,6 +254,30 @@ def test_server_rule_message_has_value_and_advice_once() -> None:
     ]
 
 
+def write_about_servers(servers: str, *incidents: Incident) -> str:
+    context = MessageContext(cluster_lookup=ClusterLookup(ensemble=lambda _: view_of(servers)))
+    return json.loads(build_message(DeliveryKind.FIRING, incidents, "ops", T0, context))["data"]["text"]
+
+
+def test_message_names_every_failed_server_once() -> None:
+    first, second = (incident(number, rule="server-down", subject=f"zk{number}:2181") for number in (4, 5))
+    two_down = "leader, 2 × follower, 2 × down"
+
+    assert "Failed servers: zk4 and zk5 are refusing connections." in write_about_servers(two_down, second)
+    assert "Failed servers" not in write_about_servers(two_down, first, second)
+    assert "Failed servers" not in write_about_servers("leader, 3 × follower, down", second)
+    at_risk = incident(rule="quorum-at-risk")
+    assert "Failed servers: zk3 is refusing connections." in write_about_servers("leader, follower, down", at_risk)
+
+
+@pytest.mark.parametrize(
+    ("servers", "is_serving"), [("down, leader, follower", True), ("down, down, not serving", False), ("down", False)]
+)
+def test_dead_server_only_promises_service_while_the_others_serve(servers: str, is_serving: bool) -> None:
+    text = write_about_servers(servers, incident(rule="server-down", subject="zk1:2181"))
+    assert ("Impact: Clients can read and write, unless" in text) is is_serving
+
+
 def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     view = view_of("down, down, not serving")
     names = ClusterLookup(quorum_loss=lambda _: describe_quorum_loss(view))

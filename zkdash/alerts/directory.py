@@ -54,6 +54,7 @@ class ClusterDirectory:
             counts_as_lost=self._zones.counts_as_lost,
             describe_zone_disagreement=self._zones.describe_disagreement,
             help_lines=self._build_owner_and_runbook_lines,
+            ensemble=lambda cluster: self._ensemble.latest(cluster),
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
             connection_step=self._find_connection_step,
             proven_outage=lambda cluster: name_proven_outage(self._ensemble.latest(cluster)),

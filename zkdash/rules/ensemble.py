@@ -478,7 +478,7 @@ RULES: tuple[Rule[Probes], ...] = (
         condition=_check_servers_down,
         firing="{subject} is down",
         resolved="{subject} is back up",
-        affected="Clients configured with only this server can't read or write.",
+        affected="Clients can read and write, unless this is the only server in their connection string.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=120,
     ),

@@ -16,6 +16,7 @@ from zkdash.ensemble.failures import (
 from zkdash.ensemble.names import add_server_ids, name_servers, name_servers_on_shared_hosts
 from zkdash.ensemble.server_states import QuorumFinding
 from zkdash.ensemble.verdict import (
+    SERVING_HEALTHS,
     EnsembleStatus,
     Health,
     Verdict,
@@ -25,7 +26,6 @@ from zkdash.ensemble.verdict import (
 )
 
 TLS_ERROR = "zkdash can't connect because of a TLS error."
-SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
 
 
 class Reason(NamedTuple):

@@ -5,12 +5,11 @@ from __future__ import annotations
 from zkdash.common.events import TLS_DIAGNOSES, Diagnosis, explain
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.failures import describe_effect_on_clients, name_proven_outage
-from zkdash.ensemble.verdict import Health
+from zkdash.ensemble.verdict import SERVING_HEALTHS, Health
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Level, Problem
 from zkdash.status.server_wording import (
-    SERVING_HEALTHS,
     TLS_ERROR,
     Description,
     Reason,

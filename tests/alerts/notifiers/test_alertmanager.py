@@ -73,6 +73,18 @@ def test_each_affected_cluster_has_an_alert() -> None:
     assert places == ["Orders (kafka)", "solr"]
 
 
+@pytest.mark.parametrize(
+    ("fields", "summaries"),
+    [
+        ({"headline": "prod is down"}, ["prod is down"]),
+        ({"headline": "both are down", "clusters": ["prod", "solr"]}, ["prod: both are down", "solr: both are down"]),
+        ({"headline": "prod (alert lost)", "unwatched": True}, ["No longer monitored: Bestellungen ü (prod): lost"]),
+    ],
+)
+def test_summary_is_a_sentence(fields: dict[str, object], summaries: list[str]) -> None:
+    assert [alert["annotations"]["summary"] for alert in build_alerts(incident(**fields), NOW, SETTINGS)] == summaries
+
+
 async def test_an_alert_that_is_sent_again_ends_later(alertmanager: RealAlertmanager) -> None:
     refreshed = incident(rule="refreshed", opened_at=format_iso_time(now() - 60_000))
     await settings(alertmanager.url, hold_s=60).send(delivery(message(refreshed)), message(refreshed), now())

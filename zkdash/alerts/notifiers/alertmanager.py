@@ -237,16 +237,25 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
         labels[_RECURRENCE_LABEL] = recurrence
 
     description = incident.get("text") or "\n".join(list_details(incident))
-    summary = f"No longer monitored: {headline(incident)}" if incident.get("unwatched") else headline(incident)
     alert = {
         "labels": labels,
-        "annotations": {"summary": summary, "description": description},
+        "annotations": {"summary": _write_summary(incident), "description": description},
         "startsAt": incident["opened_at"],
         "endsAt": incident.get("resolved_at") or format_iso_time(now_ms + round(settings.hold_s * 1000)),
     }
     if incident.get("url"):
         alert["generatorURL"] = str(incident["url"])
     return alert
+
+
+def _write_summary(incident: Mapping[str, Any]) -> str:
+    if incident.get("unwatched"):
+        return f"No longer monitored: {headline(incident)}"
+    sentence = str(incident.get("headline") or "")
+    if not sentence:
+        return headline(incident)
+    is_one_of_several = len(incident.get("clusters") or ()) > 1  # each path of an ensemble has an alert of its own
+    return f"{incident['cluster']}: {sentence}" if is_one_of_several else sentence
 
 
 def _build_tag_and_route_labels(tags: Mapping[str, str], settings: AlertmanagerSettings) -> dict[str, str]:

@@ -139,7 +139,7 @@ def _describe_alert(
         word=name_incident(alert, lookup),
         since=alert.began_at,
         sentence=describe_what_was_seen(alert, name_by_address),
-        impact=add_server_ids(describe_known_impact(alert, ClusterLookup()), name_by_address),
+        impact=add_server_ids(describe_known_impact(alert, ClusterLookup(ensemble=lookup.ensemble)), name_by_address),
         step=FirstStep(add_server_ids(find_advice(alert, lookup), name_by_address)) if visible.policy.advice else None,
         to_acknowledge=[alert] if is_waiting else [],
         silencing=silencing,

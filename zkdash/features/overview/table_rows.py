@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 
 from zkdash.access.permissions import Permissions
-from zkdash.apps.application import keep_with_problems
+from zkdash.apps.application import keep_with_problems, name_application
 from zkdash.common.clock import now_ms
 from zkdash.config.releases import Releases
 from zkdash.ensemble.verdict import Health
@@ -66,7 +66,8 @@ class TableRows:
         applications = self._cards.list_applications(card, sees_all_paths)
         application_titles = self._cards.list_application_titles(card, sees_all_paths)
         application_problems = [
-            f"{status.application.type.title}: {summarize_problems(status)}"
+            f"{name_application(status.application, self._dashboard.apps.latest(name).statuses)}: "
+            f"{summarize_problems(status)}"
             for status in keep_with_problems(applications)
         ]
 

@@ -1,8 +1,8 @@
 """A store of 401 days, beside an empty one and one of a day.
 
-`tests/support/builders/aged_store.py` describes the data, in which one cluster has flapped 10,080 times. All pages and
-API lists are found from the routes, and are about that cluster. A page's CPU time includes PostgreSQL's, and is the
-lowest of three rounds.
+`tests/support/builders/aged_store.py` describes the data, in which one cluster has flapped 10,080 times, and a server
+of another one 14,400 times. All pages and API lists are found from the routes, and are about the first. A page's CPU
+time includes PostgreSQL's, and is the lowest of three rounds.
 
 | figure | what it is | goal |
 | --- | --- | --- |

@@ -76,7 +76,10 @@ class Fleet:
         """Return the URL of a store with the same rows in each database."""
         urls = [database.create_store(self.folder) for database in databases]
         if days:
-            fill_stores(urls, Age(clusters, days, address_of=lambda number: self.proxies[number].address))
+            fill_stores(
+                urls,
+                Age(clusters, days, flapping_server_days=30, address_of=lambda number: self.proxies[number].address),
+            )
         return urls
 
     @contextlib.contextmanager

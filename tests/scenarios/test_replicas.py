@@ -291,7 +291,7 @@ def test_outage_is_notified_once_while_postgresql_is_read_only_between_two_resta
     pair.first.wait_for(lambda: sink.types("prod"), 0, "the notification")
     (incident,) = pair.first.api("/incidents", rule="lost")["incidents"]
     assert pair.first.get(f"/alerts/incidents/{incident['id']}").status == 200
-    assert "No outages in this time range" not in pair.first.get("/timeline").text
+    assert "<strong>No outages" not in pair.first.get("/timeline").text
     assert "may not have saved it yet" in pair.second.get(f"/alerts/incidents/{incident['id']}").text
 
     restart(read_only=False)

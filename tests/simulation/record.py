@@ -100,7 +100,8 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
         if not down and not has_failure and has_evidence and record["fault"] not in _NOT_THE_SERVERS:
             yield Finding("servers-blamed", span.end, f'"{cause}", but only zkdash was cut off {span}')
         seen_down = truth.down - truth.stopped.widen(after=_EDGE_S)
-        if seen_down.at_least(30).within(*span) and not truth.frozen.within(*span) and "elected a leader" in cause:
+        names_election = "elected a leader" in cause or "leader was elected" in cause
+        if seen_down.at_least(30).within(*span) and not truth.frozen.within(*span) and names_election:
             yield Finding("outage-called-election", span.end, f'"{cause}", but there was no quorum {span}')
 
         is_partition = truth.facts["partitioned"].within(*span).at_least(_MUST_RECORD_S) and not has_failure

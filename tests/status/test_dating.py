@@ -80,7 +80,7 @@ FROZEN_LEADER = [
     *probe(30, 29, zk2=LEADER),
     *probe(33, 32, epoch=5, zk2=FOLLOWER),
 ]
-AFTER_FROZEN_LEADER = "The ensemble elected a leader after its leader zk2 didn't respond (frozen or unreachable)."
+AFTER_FROZEN_LEADER = "Leader zk2 didn't respond (frozen or unreachable), and a new leader was elected."
 ALL_SILENT = probe(4, 0, UNPROVEN, zk1=SILENT, zk2=SILENT, zk3=SILENT)
 ALL_REFUSING = probe(1, 0, TOO_FEW_UP, zk1=DOWN, zk2=DOWN, zk3=DOWN)
 CUT_OFF = "zkdash was cut off from the servers, but they served other clients at about their usual rate."
@@ -146,7 +146,7 @@ CASES = {
     "quick election with weighted votes": (
         disconnect(0, 3),
         [*probe(1, 0, TOO_FEW_UP, zk1=LOOKING, zk2=DOWN, zk3=LOOKING), *probe(3, 2, epoch=5, zk1=LEADER, zk3=FOLLOWER)],
-        ("Disconnect", "election", 0, 3, "The ensemble elected a leader after its leader zk2 refused connections"),
+        ("Disconnect", "election", 0, 3, "Leader zk2 went down, and a new leader was elected"),
     ),
     "frozen follower": (
         disconnect(6, 6.1),

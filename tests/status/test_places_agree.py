@@ -16,6 +16,7 @@ from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from tests.support.website.trouble import (
     block_writes_briefly,
+    record_servers,
     report_rule,
     report_server,
     set_servers,
@@ -173,8 +174,15 @@ async def read_server_names(site, alert_id):
         "card": await find(site, "/", r'title="zk3[^"]* is down">.*?<b>(.*?)</b>'),
         "alerts": await find(site, "/alerts", r'Server down</strong>.*?<span class="mono">(.*?)</span>'),
         "alert": await find(site, f"/alerts/incidents/{alert_id}", r"<h1>.*?:\s*([\w:]+) is down"),
+        "timeline": await find(site, "/timeline", r'episode--ongoing.*?class="soft">(.*?) is down'),
         "server": await find(site, "/clusters/a/servers/zk3:2181", r'id="server-state".*?<span>([\w:]+) down'),
     }
+
+
+async def read_present_bars(site):
+    """Return the state in which each page's lane ends."""
+    last_bar = r'id="lane-a".*?lane__bar--([\w-]+)(?:(?!lane__bar--).)*?</g>'
+    return {url: await find(site, url, last_bar) for url in ("/", "/timeline", "/timeline?cluster=a")}
 
 
 async def read_reported_levels(site):
@@ -286,8 +294,11 @@ async def test_all_places_agree(site, webhook, name):
 async def test_all_places_agree_on_one_dead_server_and_on_its_second_failure(site, others, word):
     for alert_id in (1, 2):
         await set_servers(site, "a", f"leader, follower, down{others}")
+        await record_servers(site, "a", ("zk1:2181", None, "leader"), ("zk3:2181", "follower", "down"))
         await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
 
+        await assert_all_show(site, read_present_bars, "server-down")
+        assert await find(site, "/timeline", r'lanes__note--server-down">([\w ]+) now') == word
         await assert_all_show(site, partial(read_words, alert_id=alert_id), word)
         await assert_all_show(site, partial(read_server_names, alert_id=alert_id), "zk3")
         await assert_all_show(site, read_symbols, "warning")
@@ -297,8 +308,11 @@ async def test_all_places_agree_on_one_dead_server_and_on_its_second_failure(sit
             assert word not in earlier.lower()
 
         await set_servers(site, "a", f"leader, follower, follower{others}")
+        await record_servers(site, "a", ("zk3:2181", "down", "follower"))
         await report_server(site, "a", "server-down", "zk3:2181", None)
 
+        await assert_all_show(site, read_present_bars, "connected")
+        await assert_all_show(site, read_outage_counts, 0)
         await assert_all_show(site, read_levels, "ok")
         assert "status-line" not in await site.text("/clusters/a/charts")
         assert "Resolved at" in await site.text(f"/alerts/incidents/{alert_id}")

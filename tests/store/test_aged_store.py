@@ -35,7 +35,7 @@ from zkdash.store import Store, deliveries, outages, prune, server_history, tran
 from zkdash.store.access import prune_audit_entries
 from zkdash.store.periods import ClusterPeriod
 
-AGE = Age(clusters=30, days=401, flapping_days=4, failing_receiver_days=3, has_metrics=False)
+AGE = Age(clusters=30, days=401, flapping_days=4, flapping_server_days=4, failing_receiver_days=3, has_metrics=False)
 CLUSTERS = [name_cluster(number) for number in range(AGE.clusters)]
 SERVER = "zk1.example:2181"
 NEED_A_REAL_SERVER = re.compile(r"/(znodes|tree|usage|count|holder|watchers|clients|export|apps|next)")

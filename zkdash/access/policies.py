@@ -14,7 +14,9 @@ SECOND_EDITION = 2
 """That of version 1.3."""
 THIRD_EDITION = 3
 """That of versions 1.4 to 1.6."""
-CURRENT_EDITION = 4
+FOURTH_EDITION = 4
+"""That of version 1.7."""
+CURRENT_EDITION = 5
 """Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
@@ -41,6 +43,8 @@ class ReaderPolicy(NamedTuple):
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
     server_context: bool = True
     """Servers' states in *All events* and on an alert's page, all its previous occurrences, a server's six charts."""
+    down_periods: bool = True
+    """Periods with a server down in lanes and on the timeline, and the session's transitions in its rows."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
@@ -61,9 +65,9 @@ def choose_page_policy(edition: int, *, is_about_clients: bool, is_about_alert: 
     """Return the policy of a link to one page, live or as a snapshot."""
     if edition > SECOND_EDITION:
         policy = LINK_ABOUT_CLIENTS if is_about_clients else LINK
-        return policy._replace(server_context=edition > THIRD_EDITION)
+        return policy._replace(server_context=edition > THIRD_EDITION, down_periods=edition > FOURTH_EDITION)
     policy = FIRST_EDITION_PAGE if edition == FIRST_EDITION else SECOND_EDITION_PAGE
-    return policy._replace(owners=is_about_alert, server_context=False)
+    return policy._replace(owners=is_about_alert, server_context=False, down_periods=False)
 
 
 def narrow_to_outage_page(policy: ReaderPolicy) -> ReaderPolicy:

@@ -246,6 +246,11 @@ def to_table(items: Iterable[object]) -> TableValuedAlias:
     return _ItemsOfJsonArray(literal(json.dumps(list(items)), Text)).table_valued("value")
 
 
+def to_parameter_table(parameter: str) -> TableValuedAlias:
+    """Like `to_table`, for a query that is built only once. The parameter's value is a JSON array."""
+    return _ItemsOfJsonArray(bindparam(parameter, type_=Text)).table_valued("value")
+
+
 class ItemAt(FunctionElement[str]):
     """An item of a sequence in `to_table`. The arguments are the column `value` and a literal index."""
 

@@ -8,7 +8,7 @@ After that, the state is unknown until a process watches again.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from zkdash.common.events import Cause, Observation, State
@@ -155,6 +155,7 @@ class LaneSegment:
     """The transition that started the state, which may be before `start`."""
     flapping: Flapping | None = None
     """If this is set, `state` is only the worst one."""
+    run_id: int = field(default=0, compare=False)
 
 
 def build_lane(
@@ -183,7 +184,7 @@ def build_lane(
 
         if start > filled_until:
             lane.append(LaneSegment(state=None, start=filled_until, end=start))
-        lane.append(LaneSegment(segment.state, start, end, event_id=segment.event_id, flapping=segment.flapping))
+        lane.append(LaneSegment(segment.state, start, end, segment.event_id, segment.flapping, segment.run_id))
         filled_until = end
 
     if filled_until < lane_end:
@@ -221,4 +222,5 @@ def _to_segments_with_known_state(
             end=min(end, run.end_as_of(now)),
             event_id=transition.event_id,
             flapping=transition.flapping,
+            run_id=run.id,
         )

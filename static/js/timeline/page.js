@@ -1,4 +1,4 @@
-// The timeline: selects outages and filters clusters in place, names the days in the list, and handles its keys.
+// The timeline: selects rows and filters clusters in place, names the days in the list, and handles its keys.
 import { areKeysOff, isAwaitingSecondKey } from "../keys.js";
 import { now } from "../lib/clock.js";
 import { hasModifier, opensElsewhere } from "../lib/dom.js";

@@ -14,6 +14,7 @@ from yarl import URL
 from tests.support.builders.changes import change, record
 from tests.support.network.http import OUR_FORM
 from tests.support.until import until
+from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may, person
 from tests.support.website.site import Site, config_of, message, message_with, running_site
 from tests.support.website.trouble import (
@@ -24,7 +25,7 @@ from tests.support.website.trouble import (
     start_maintenance,
 )
 from zkdash.access.permissions import Role
-from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
@@ -165,7 +166,8 @@ def list_bars(page: str, name: str) -> set[str]:
     return set(re.findall(r"lane__bar--([\w-]+)", page.partition(f'id="lane-{name}"')[2].partition("</g>")[0]))
 
 
-async def test_heading_lanes_and_rows_count_the_same_outages(site: Site) -> None:
+async def test_heading_lanes_and_rows_count_the_same_outages(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(outage_list, "MAX_RECONNECT_MS", HOUR_MS)  # however slow the machine is
     await block_writes_briefly(site, "a-us")
     await block_writes_briefly(site, "a-us")
     await disconnect_briefly(site, "a-us")
@@ -174,7 +176,8 @@ async def test_heading_lanes_and_rows_count_the_same_outages(site: Site) -> None
     assert ">2 outages · 1 disconnect · 1 monitoring gap<" in page
     assert 'class="lanes__note">2 outages<' in page
     titles = re.findall(r'episode__what"><strong>.*?</strong> ([\w ]+)', page)
-    assert titles == ["Not monitored", "Disconnect", "Writes stalled", "Writes stalled"]
+    assert titles == ["Not monitored", "Writes stalled", "Writes stalled"]
+    assert "1 reconnect under 1 s" in page
     assert {"outage", "suspended"} < list_bars(page, "a-us")
     assert "lost" not in list_bars(page, "b-us")
     assert "4 clusters with no outages" in page
@@ -281,18 +284,19 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
     assert page.count('class="episode__link"') == 1
     assert "Connection error: the cable." in page.partition('id="explanation"')[0]
     assert page.index('id="axis"') < page.index('id="lane-a-us"')
-    assert "No outages in this time range" in await site.text("/timeline?q=EU")
+    assert "No outages, and no session was LOST." in await site.text("/timeline?q=EU")
 
 
-async def test_timeline_without_outages_lists_the_latest_transitions(site: Site) -> None:
+async def test_timeline_without_rows_opens_the_fold_of_transitions(site: Site) -> None:
     await lose(site, "a-us")
-    after_connecting = format_iso_time(now_ms())
 
-    page = await site.text(f"/timeline?q=eu&range=own&from={after_connecting}")
+    calm = await site.text("/timeline?q=eu")
+    busy = await site.text("/timeline")
 
-    assert set(re.findall(r'"event__cluster"[^>]*>([^<]+)', page)) == {"d-eu", "e-eu", "f-eu"}
-    assert 'id="events"' not in await site.text("/timeline")
-    assert 'id="events"' not in await shared(site, "/timeline?q=eu&view=outages")
+    assert 'id="minor" open' in calm
+    assert re.search(r"1 start of monitoring.*3 clusters Not monitored CONNECTED", Page(calm).line)
+    assert 'id="minor-with-rows">' in busy
+    assert re.search(r"a-us Unreachable.* CONNECTED SUSPENDED .*LOST", Page(busy).line)
 
 
 async def test_elections_are_a_filter_of_all_events(site: Site) -> None:

@@ -149,10 +149,7 @@ def test_failed_leader_causes_an_election() -> None:
         )
     )
     assert story.whose is FaultLocation.ELECTION
-    assert story.sentence == (
-        "The ensemble elected a leader after its leader zk2 refused connections "
-        "(not running, or blocked by a firewall)."
-    )
+    assert story.sentence == "Leader zk2 went down, and a new leader was elected."
     assert "zk3 elected leader (epoch 5)." in story.why
 
 
@@ -220,7 +217,7 @@ def test_a_frozen_leader_that_the_session_was_with_is_an_election() -> None:
         )
     )
     assert story.whose is FaultLocation.ELECTION
-    assert "after its leader zk2 didn't respond" in story.sentence
+    assert "Leader zk2 didn't respond" in story.sentence
     assert not any("responded to every probe" in reason for reason in story.why)
 
 
@@ -267,7 +264,7 @@ def test_a_rolling_restart_s_outage_is_explained_by_the_server_that_was_stopped_
     for server in LEADING:
         suspended = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED, server)
         story = explain_outage(evidence(*restarts, transitions=(suspended, SHORT[1])))
-        assert story.sentence == "The ensemble elected a leader after its leader zk2 was restarted."
+        assert story.sentence == "Leader zk2 was restarted, and a new leader was elected."
         assert story.why == ("zk2 was restarted.", "zk1 elected leader (epoch 5).")
 
 

@@ -34,7 +34,9 @@ from zkdash.store.rows import from_row
 
 FLAPPING_CLUSTER = "c001"
 WORKING_ROUTE, FAILING_ROUTE = "ops", "chat"
+CLUSTER_WITH_FLAPPING_SERVER = "c002"
 FLAP_EVERY_MINUTES = 3
+FLAP_OF_SERVER = ((0, "follower", "down"), (58_000, "down", "not serving"), (60_000, "not serving", "follower"))
 MINUTES_PER_DAY = 1440
 SESSION_TIMEOUT_MS, OUTAGE_MS, DISCONNECT_MS = 10_000, 36_000, 1_000
 DELIVERIES_KEPT_MS = 91 * DAY_MS
@@ -54,6 +56,8 @@ class Age:
     clusters: int
     days: int
     flapping_days: int = 21
+    flapping_server_days: int = 0
+    """For so long, until now, a follower of one cluster has been down for one minute of every three."""
     failing_receiver_days: int = 3
     has_metrics: bool = True
     address_of: Callable[[int], str] = lambda _number: "zk1.example:2181"
@@ -85,6 +89,7 @@ class _Past:
         progress = {"last_event_id": len(self.rows[schema.events]), "revision": 1}
         progress["last_alert_id"] = len(self.rows[schema.incidents])
         self._add(schema.outage_progress, started_at=self.end - self.age.days * DAY_MS, **progress)
+        self._add_flapping_server()
         if self.age.has_metrics:
             self._add_metrics()
         return self.rows
@@ -292,6 +297,12 @@ class _Past:
         matchers = {"clusters": [cluster], "rules": [], "severities": [], "labels": [], "subjects": []}
         times = {"created_at": at, "starts_at": at, "ends_at": at + MINUTE_MS}
         self._add(schema.silences, matchers=json.dumps(matchers), reason="kernels", author="Ann", source="api", **times)
+
+    def _add_flapping_server(self) -> None:
+        since = self.end - min(self.age.flapping_server_days, self.age.days) * DAY_MS
+        for at in range(since, self.end - 2 * MINUTE_MS, FLAP_EVERY_MINUTES * MINUTE_MS):
+            for delay_ms, was, now in FLAP_OF_SERVER:
+                self._change_server(CLUSTER_WITH_FLAPPING_SERVER, "zk2.example:2181", at + delay_ms, was, now)
 
     def _add_metrics(self) -> None:
         server_ids = []

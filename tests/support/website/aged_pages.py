@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from tests.support.builders.aged_store import FAILING_ROUTE, FLAPPING_CLUSTER
+from tests.support.builders.aged_store import CLUSTER_WITH_FLAPPING_SERVER, FAILING_ROUTE, FLAPPING_CLUSTER
 from tests.support.website.routes import ROUTES
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.spans import DAY_MS
@@ -56,6 +56,7 @@ def list_longest_urls() -> dict[str, str]:
     return {
         "timeline, 30 days": "/timeline?range=30d",
         "timeline of one cluster, 30 days": f"/timeline?range=30d&cluster={FLAPPING_CLUSTER}",
+        "timeline of a flapping server, 30 days": f"/timeline?range=30d&cluster={CLUSTER_WITH_FLAPPING_SERVER}",
         "elections, 30 days": "/timeline?range=30d&view=elections",
         "events, 30 days": "/timeline?range=30d&view=events",
         "uptime, last month": f"/timeline/uptime?month={this_month.previous.name}&zone={this_month.zone.key}",

@@ -5,12 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from tests.support.builders.verdicts import view_of
+from tests.support.until import until
 from tests.support.website.site import Site
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.common.spans import HOUR_MS
+from zkdash.history.topics import SERVER_STATES_RECORDED
+from zkdash.store import server_history
 from zkdash.zookeeper.states import AuthFailed
 
 
@@ -36,6 +39,16 @@ async def set_servers(site: Site, name: str, states: str) -> None:
     view = view_of(states)
     site.platform.ensemble.judged(name, view.verdict, servers=view.servers, samples=view.samples)
     await site.settled()
+
+
+async def record_servers(site: Site, name: str, *changes: tuple[str, str | None, str]) -> None:
+    """Log that each (server, was, now) happens now, as probes would."""
+    at = now_ms()
+    common = {"cluster": name, "at": at, "restarted": False, "version": "", "why": ""}
+    rows = [{**common, "server": server, "was": was, "now": now} for server, was, now in changes]
+    await site.platform.store.write(server_history.add_state_changes, rows)
+    await until(lambda: now_ms() > at)
+    site.bus.publish(SERVER_STATES_RECORDED, {name})
 
 
 async def report_server(

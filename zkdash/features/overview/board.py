@@ -160,6 +160,8 @@ class Board(SitePart):
 
     def _on_server_states_recorded(self, _message: str, names: Collection[str]) -> None:
         self._recent_events.schedule_read(names)
+        for name in names:
+            self.history.schedule_lane_read(name)
 
     def _on_notes_changed(self, _message: str) -> None:
         self._notes.reader.wake()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -11,17 +11,26 @@ from itertools import chain
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
+from zkdash.access.policies import ReaderPolicy
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.spans import DAY_MS
 from zkdash.features.overview.cards import Cards
 from zkdash.features.overview.night import summarize_night
+from zkdash.status.down_periods import DownPeriod
 from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.timeline.events import LaneSegment
-from zkdash.web.components.lanes import MIN_LANE_SPAN_MS, build_lane, overlay_outages, render_swimlane
+from zkdash.web.components.down_periods import read_down_periods
+from zkdash.web.components.lanes import (
+    MIN_LANE_SPAN_MS,
+    build_lane,
+    overlay_down_periods,
+    overlay_outages,
+    render_swimlane,
+)
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
 from zkdash.zookeeper.facts import ClusterFacts
@@ -55,9 +64,10 @@ class RecentHistory:
         self._clusters_with_outdated_lane: set[str] = set()
         self._lanes_outdated = asyncio.Event()
         self._lane_segments: dict[str, tuple[LaneSegment, ...]] = {}
-        self._lane_html_cache: dict[str, _RenderedLane] = {}
+        self._lane_html_cache: dict[tuple[str, bool], _RenderedLane] = {}
         self._records: dict[str, list[Outage]] = {}
         """The records of all kinds, for the lanes and for the last night."""
+        self._down_periods: dict[str, list[DownPeriod]] = {}
         self._maintenance: dict[str, list[Period]] = {}
         self._watched_since: int | None = None
 
@@ -66,6 +76,7 @@ class RecentHistory:
         self._lane_html_cache = {}
         self._lane_segments = {name: self._lane_segments.get(name, ()) for name in self._cards}
         self._records = {name: self._records.get(name, []) for name in self._cards}
+        self._down_periods = {name: self._down_periods.get(name, []) for name in self._cards}
         for name in self._cards:
             self.schedule_lane_read(name)
 
@@ -104,10 +115,13 @@ class RecentHistory:
         since = now - LANE_SPAN_MS
         lanes = await self._dashboard.events.lanes(names, since, now)
         filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
-        records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
+        records: dict[str, list[Outage]] = {name: [] for name in names}
+        for record in await self._dashboard.outages.find(filters, MAX_READ_RECORDS):
+            records[record.cluster].append(record)
+        periods = await read_down_periods(self._dashboard, lanes, records, Period(since, now), reaches_present=True)
         await self._read_maintenance(since, now + DAY_MS)
 
-        self._set_lanes(lanes, records)
+        self._set_lanes(lanes, records, periods)
         self._announce_change()
 
     async def _read_maintenance(self, since: int, until: int) -> None:
@@ -119,15 +133,18 @@ class RecentHistory:
             if self._maintenance.get(name) != previous.get(name):
                 self._cards[name].forget_lane()
 
-    def _set_lanes(self, lanes: dict[str, tuple[LaneSegment, ...]], records: Iterable[Outage]) -> None:
+    def _set_lanes(
+        self,
+        lanes: dict[str, tuple[LaneSegment, ...]],
+        records: dict[str, list[Outage]],
+        down_periods: dict[str, list[DownPeriod]],
+    ) -> None:
         """Update the recorded states and outages of these clusters, and render their rows again."""
         for name in self._cards.keys() & lanes.keys():
             self._lane_segments[name] = lanes[name]
-            self._records[name] = []
+            self._records[name] = records[name]
+            self._down_periods[name] = down_periods.get(name, [])
             self._cards[name].forget_lane()
-        for record in records:
-            if record.cluster in self._cards:
-                self._records[record.cluster].append(record)
 
         segments = chain.from_iterable(self._lane_segments.values())
         self._watched_since = min((segment.start for segment in segments if segment.state is not None), default=None)
@@ -138,13 +155,15 @@ class RecentHistory:
         is_within_lane = watched_since > now - LANE_SPAN_MS
         return watched_since if is_within_lane else None
 
-    def render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
+    def render_lane(self, cluster: ClusterFacts, now: int, policy: ReaderPolicy) -> Markup:
         """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
         lane = build_lane(cluster, self._lane_segments.get(cluster.name, ()), now)
         lane = overlay_outages(lane, self._records.get(cluster.name, ()), self._maintenance.get(cluster.name, ()))
+        if policy.down_periods:
+            lane = overlay_down_periods(lane, self._down_periods.get(cluster.name, ()))
         state_changes = [(span.state, span.start) for span in lane]
         fingerprint = (state_changes, now // LANE_RENDER_INTERVAL_MS)
-        cached = self._lane_html_cache.get(cluster.name)
+        cached = self._lane_html_cache.get((cluster.name, policy.down_periods))
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.html
 
@@ -152,7 +171,7 @@ class RecentHistory:
         start = min(start, now - 1)  # or the present state has no width
         end = max(now, start + MIN_LANE_SPAN_MS)
         html = render_swimlane(cluster.name, lane, start, end, live=LANE_SPAN_MS)
-        self._lane_html_cache[cluster.name] = _RenderedLane(fingerprint, html)
+        self._lane_html_cache[cluster.name, policy.down_periods] = _RenderedLane(fingerprint, html)
         return html
 
     def render_night_outages(self, viewer: Permissions) -> Markup:

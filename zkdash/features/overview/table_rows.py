@@ -104,7 +104,7 @@ class TableRows:
             sees_clients=_sees_clients(viewer, self._cards.list_names_on_ensemble(name)),
             upgrade_advice=self._find_upgrade_advice(meter.numbers.versions),
             requests_svg_path=to_trend_path(request_rates),
-            lane=self._history.render_lane(card.cluster, now_ms()),
+            lane=self._history.render_lane(card.cluster, now_ms(), viewer.policy),
         )
         return TableRow(id=f"cluster-{name}", sort_key=sort_key, html=html)
 

@@ -7,12 +7,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.features.timeline.outage_rows import OutageRow
+from zkdash.status.down_periods import DownPeriod
 from zkdash.store.outages import OutageKind
-from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan, name_lane_state
+from zkdash.web.components.lanes import SERVER_DOWN, TROUBLE_STATES, LaneSpan, name_lane_state
 from zkdash.web.components.outage_kinds import describe_counts
 
 MIN_GAP_FRACTION = 0.01
@@ -33,6 +35,12 @@ class ClusterLane:
     record_counts: Counter[OutageKind]
     current_state: str
     failure: str = ""
+    down_periods: Sequence[DownPeriod] = ()
+    election_count: int = 0
+
+    @property
+    def has_server_down_now(self) -> bool:
+        return self.current_state == SERVER_DOWN
 
     @property
     def is_down_now(self) -> bool:
@@ -44,7 +52,7 @@ class ClusterLane:
 
     @property
     def is_uneventful(self) -> bool:
-        if self.is_down_now or self.is_in_maintenance or self.record_counts.total():
+        if self.is_down_now or self.is_in_maintenance or self.record_counts.total() or self.down_periods:
             return False
         if any(span.state in TROUBLE_STATES for span in self.spans):
             return False
@@ -63,12 +71,25 @@ class ClusterLane:
         """What stands at the end of the lane: "LOST now", "2 outages", "1 disconnect"."""
         if self.is_down_now or self.is_in_maintenance:
             return f"{self.failure or name_lane_state(self.current_state)} now"
-        for kind in OutageKind:
-            if self.record_counts[kind]:
-                return (
-                    "with gaps" if kind is OutageKind.OWN_FAULT else describe_counts({kind: self.record_counts[kind]})
-                )
-        return count(len(self.incidents), "alert") if self.incidents else ""
+        if self.has_server_down_now:
+            return "at risk now" if self.down_periods[-1].is_at_risk_now else "degraded now"
+
+        kind = next((kind for kind in OutageKind if self.record_counts[kind]), None)
+        if self.down_periods and kind in (None, OutageKind.DISCONNECT, OutageKind.OWN_FAULT):
+            return _sum_up_down_periods(self.down_periods)
+        if kind is None:
+            return count(len(self.incidents), "alert") if self.incidents else ""
+        if kind is OutageKind.DISCONNECT and self.election_count == self.record_counts[kind]:
+            return count(self.election_count, "election")
+        return "with gaps" if kind is OutageKind.OWN_FAULT else describe_counts({kind: self.record_counts[kind]})
+
+
+def _sum_up_down_periods(periods: Sequence[DownPeriod]) -> str:
+    if any(period.is_rough for period in periods):
+        return "server down"
+    if at_risk_ms := sum(period.at_risk_ms for period in periods):
+        return f"{format_duration(at_risk_ms)} at risk"
+    return count(sum(len(period.absences) for period in periods), "server failure")
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +111,7 @@ def group_lanes(lanes: Mapping[str, ClusterLane], rows: Sequence[OutageRow], *, 
     groups = []
     for row in rows:
         affected_lanes = [lanes[outage.cluster] for outage in row.outages]
-        members = [lane for lane in affected_lanes if lane.record_counts.total() == 1]
+        members = [lane for lane in affected_lanes if lane.record_counts.total() == 1 and not lane.down_periods]
         if row.has_many_clusters and len(members) > 1:
             groups.append(_fold_shared_outage(row, members))
             for member in members:
@@ -141,11 +162,13 @@ def _fold_uneventful(lanes: Sequence[ClusterLane], noun: str) -> LaneGroup:
     return LaneGroup(key="calm", lanes=lanes, title=f"{len(lanes)} {noun}", note=", ".join(notes))
 
 
-def _rank_worst_first(group: LaneGroup) -> tuple[int, int]:
-    """Return a key that sorts lost clusters first, then suspended ones, then the others by their downtime."""
+def _rank_worst_first(group: LaneGroup) -> tuple[int, ...]:
+    """Return a key that sorts lost clusters first, then suspended and degraded ones, then the others by downtime."""
     lane = group.lanes[0]
     if lane.current_state == "lost":
         return 0, 0
     if lane.is_down_now:
         return 1, 0
-    return 2, -lane.down_ms
+    if lane.has_server_down_now:
+        return 2, 0
+    return 3, -lane.down_ms, not lane.down_periods

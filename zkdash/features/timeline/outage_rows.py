@@ -8,13 +8,22 @@ from dataclasses import dataclass
 from zkdash.common.clock import format_duration
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import count, first_sentence, listed
+from zkdash.features.timeline.address import Selection, select_outage
+from zkdash.status.down_periods import DownPeriod
 from zkdash.status.outage_parts import JoinedOutage
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.labels import describe_what_is_common, list_traits
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, SIMULTANEOUS_WINDOW_MS, group_simultaneous_losses
-from zkdash.web.components.outage_kinds import NOUN_BY_KIND, REMARK_BY_KIND, SYMBOL_BY_KIND, count_kind
+from zkdash.web.components.outage_kinds import (
+    NOUN_BY_KIND,
+    REMARK_BY_KIND,
+    SYMBOL_BY_KIND,
+    count_kind,
+    is_election,
+    name_record,
+)
 
 MIN_REPEATS_TO_FOLD = 4
 MAX_NAMED_CLUSTERS = 3
@@ -28,6 +37,10 @@ class OutageRow:
     cluster_by_name: Mapping[str, ClusterIdentity]
     may_lack_older: bool = False
     """Whether its cluster has older records that weren't read."""
+    lead_up: DownPeriod | None = None
+    """The period with a server down that turned into it."""
+
+    has_unknown_start = False
 
     @property
     def first(self) -> Outage:
@@ -36,6 +49,26 @@ class OutageRow:
     @property
     def id(self) -> int:
         return self.first.id
+
+    @property
+    def cluster(self) -> str:
+        return self.first.cluster
+
+    @property
+    def selection(self) -> Selection:
+        return select_outage(self.first)
+
+    @property
+    def started_at(self) -> int:
+        return self.first.started_at
+
+    @property
+    def is_ongoing(self) -> bool:
+        return self.first.is_ongoing
+
+    @property
+    def elections(self) -> Sequence[Outage]:
+        return self.outages if is_election(self.first) else ()
 
     def end_as_of(self, now: int) -> int:
         return max(outage.end_as_of(now) for outage in self.outages)
@@ -50,10 +83,12 @@ class OutageRow:
 
     @property
     def noun(self) -> str:
+        if self.elections:
+            return "leader election"
         return self.first.title if self.first.kind is OutageKind.APPLICATION else NOUN_BY_KIND[self.first.kind]
 
     def count_with_noun(self, number: int) -> str:
-        if self.first.kind is OutageKind.APPLICATION:
+        if self.first.kind is OutageKind.APPLICATION or self.elections:
             return count(number, self.noun)
         return count_kind(number, self.first.kind)
 
@@ -103,7 +138,7 @@ class OutageRow:
             return f"At least {self.count_with_noun(len(self.outages))}"
         if self.is_repeated or any(outage.title != self.first.title for outage in self.outages):
             return self.count_with_noun(len(self.outages))
-        return self.first.title
+        return name_record(self.first)
 
     @property
     def common_cause(self) -> str:
@@ -166,9 +201,10 @@ def group_into_rows(
     Those of one cluster that follow each other within `repeats_within_ms` are one row.
     The records before those with `cut_ids` are missing.
     """
-    similar_outages: dict[tuple[OutageKind, bool, str], list[Outage]] = {}
+    similar_outages: dict[object, list[Outage]] = {}
     for outage in sorted(outages, key=lambda outage: (outage.started_at, outage.id)):
-        similar_outages.setdefault((outage.kind, outage.is_ongoing, outage.application_title), []).append(outage)
+        key = (outage.kind, outage.is_ongoing, outage.application_title, is_election(outage))
+        similar_outages.setdefault(key, []).append(outage)
 
     groups: list[list[Outage]] = []
     for similar in similar_outages.values():

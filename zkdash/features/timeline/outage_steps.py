@@ -8,7 +8,8 @@ from itertools import pairwise
 
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
 from zkdash.common.words import capitalise
-from zkdash.features.timeline.outage_page.recording import MAX_ROWS, read_narrow_window
+from zkdash.features.timeline.outage_page.recording import MAX_ROWS, PROBE_MARGIN_MS, read_narrow_window
+from zkdash.status.down_periods import DownPeriod
 from zkdash.status.outage_parts import JoinedOutage
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
@@ -20,6 +21,7 @@ from zkdash.web.core.visibility import Visible
 
 MAX_STEPS_AT_EACH_END = 12
 _MAX_EVENTS = 200
+_MAX_CHANGES = 100
 _MAX_DELIVERIES = 30
 _MONITORING_CAUSES = (Cause.STARTING, Cause.STOPPED)
 
@@ -37,40 +39,71 @@ class Step:
     """Whether that state still lasts."""
 
 
-async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Step]:
-    """Return the steps of an outage, oldest first. Raises StoreUnavailable."""
-    window = await read_narrow_window(visible, outage, now)
+async def read_outage_steps(visible: Visible, outage: Outage, since: int, now: int) -> list[Step]:
+    """Return the steps of an outage from an earlier time on, oldest first. Raises StoreUnavailable."""
+    end = (await read_narrow_window(visible, outage, now)).end
+    window = Period(since - PROBE_MARGIN_MS, end)
     found = await visible.events.find(
         clusters=[outage.cluster], since=window.start, until=window.end + 1, by_time=True, limit=_MAX_EVENTS
     )
     is_cut_off = len(found) == _MAX_EVENTS
     if is_cut_off:
         window = Period(window.start, found[-1].at)
-    events = [event for event in found if _is_step(event, outage)]
+    events = [event for event in found if _is_step(event, outage, since)]
+    entries = [*_describe_edges_of_maintenance(outage), *await _read_responses(visible, outage, window.start)]
     changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
-    entries = [
-        *list_entries(events, changes, window.start),
-        *_describe_edges_of_maintenance(outage),
-        *await _read_responses(visible, outage, window.start),
-    ]
+    entries = [*list_entries(events, changes, window.start), *entries]
 
-    transitions = [event for event in events if event.kind is EventKind.STATE]
-    first_state = transitions[0].from_state if transitions else await _read_unchanged_state(visible, outage, now)
-    cluster = visible.clusters.get(outage.cluster)
-    current_since = cluster.status.since if cluster is not None and outage.is_ongoing else None
-    steps = list(_follow_session(sort_by_time(entries), transitions, first_state, current_since))
-    if first_state is not None:
-        text = "Before the outage" if transitions else "Throughout"
-        steps.insert(0, Step(Entry(at=None, kind=EntryKind.SESSION, text=text), first_state, is_transition=True))
+    period = Period(outage.started_at, outage.end_as_of(now))
+    steps = await _to_steps(visible, outage.cluster, period, entries, events, is_ongoing=outage.is_ongoing)
+    return _shorten(steps, "the report", is_cut_off=is_cut_off)
+
+
+async def read_down_steps(visible: Visible, period: DownPeriod, responses: Sequence[Entry]) -> list[Step]:
+    """Return the steps of a period with a server down, oldest first. Raises StoreUnavailable."""
+    cluster, since, until = period.cluster, period.start - PROBE_MARGIN_MS, period.end + PROBE_MARGIN_MS
+    changes = await visible.unfiltered.server_states.between(cluster, since, until, _MAX_CHANGES)
+    is_cut_off = sum(change.at > since for change in changes) == _MAX_CHANGES
     if is_cut_off:
-        rest = Entry(at=None, kind=EntryKind.NOTES, text="Later events are in the report")
-        return [*_shorten(steps), Step(rest, state=None)]
-    return _shorten(steps)
+        until = changes[-1].at
+    events = await visible.events.find(
+        clusters=[cluster], states=list(State), since=since, until=until + 1, by_time=True, limit=_MAX_EVENTS
+    )
+
+    entries = [*list_entries(events, changes, since), *responses]
+    time = Period(period.start, min(period.end, until))
+    steps = await _to_steps(visible, cluster, time, entries, events, is_ongoing=period.is_ongoing)
+    return _shorten(steps, "All events", is_cut_off=is_cut_off or len(events) == _MAX_EVENTS)
 
 
-def _is_step(event: Event, outage: Outage) -> bool:
+async def _to_steps(
+    visible: Visible,
+    cluster_name: str,
+    period: Period,
+    entries: Sequence[Entry],
+    events: Sequence[Event],
+    *,
+    is_ongoing: bool,
+) -> list[Step]:
+    transitions = [event for event in events if event.kind is EventKind.STATE]
+    first_state = (
+        transitions[0].from_state if transitions else await _read_unchanged_state(visible, cluster_name, period)
+    )
+    cluster = visible.clusters.get(cluster_name)
+    current_since = cluster.status.since if cluster is not None and is_ongoing else None
+    steps = list(_follow_session(sort_by_time(entries), transitions, first_state, current_since))
+    if first_state is None:
+        return steps
+
+    text = "Before" if transitions else "Throughout"
+    if transitions and first_state is State.CONNECTED and transitions[0].server:
+        text = f"Session on {transitions[0].server}"
+    return [Step(Entry(at=None, kind=EntryKind.SESSION, text=text), first_state, is_transition=True), *steps]
+
+
+def _is_step(event: Event, outage: Outage, since: int) -> bool:
     """Return whether an event is one of zkdash's session or of the outage's rule. Each application has its own."""
-    if event.id < outage.event_id and event.at < outage.started_at:
+    if event.id < outage.event_id and event.at < since:
         return False
     if event.kind in (EventKind.STATE, EventKind.NOTICE):
         return True
@@ -95,10 +128,10 @@ async def _read_responses(visible: Visible, outage: Outage, since: int) -> list[
     return [entry for entry in responses if entry.at and entry.at >= since]  # one that flaps has earlier outages, too
 
 
-async def _read_unchanged_state(visible: Visible, outage: Outage, now: int) -> State | None:
-    """Return the state of the session during an outage without a transition, such as that of an application."""
-    lanes = await visible.events.lanes([outage.cluster], outage.started_at, outage.end_as_of(now))
-    states = {segment.state for segment in lanes[outage.cluster]}
+async def _read_unchanged_state(visible: Visible, cluster: str, period: Period) -> State | None:
+    """Return the state of the session during a period without a transition, such as an application's outage."""
+    lanes = await visible.events.lanes([cluster], period.start, period.end)
+    states = {segment.state for segment in lanes[cluster]}
     return states.pop() if len(states) == 1 else None
 
 
@@ -135,11 +168,15 @@ def _describe_briefly(transition: Event, entry: Entry) -> str:
     return capitalise(CAUSE_WORDS[transition.cause])
 
 
-def _shorten(steps: Sequence[Step]) -> list[Step]:
+def _shorten(steps: Sequence[Step], place_of_all: str, *, is_cut_off: bool) -> list[Step]:
     """Return the first and the last steps. Of those between them, transitions stay unless they are many, too."""
     head, middle = steps[:MAX_STEPS_AT_EACH_END], steps[MAX_STEPS_AT_EACH_END:-MAX_STEPS_AT_EACH_END]
     kept = [step for step in middle if step.is_transition][:MAX_STEPS_AT_EACH_END]
-    if len(kept) == len(middle):
-        return list(steps)
-    gap = Entry(at=None, kind=EntryKind.NOTES, text=f"{len(middle) - len(kept):,} more in the report")
-    return [*head, *kept, Step(gap, state=None), *steps[-MAX_STEPS_AT_EACH_END:]]
+    if len(kept) < len(middle):
+        gap = _to_remark(f"{len(middle) - len(kept):,} more in {place_of_all}")
+        steps = [*head, *kept, gap, *steps[-MAX_STEPS_AT_EACH_END:]]
+    return [*steps, _to_remark(f"Later events are in {place_of_all}")] if is_cut_off else list(steps)
+
+
+def _to_remark(text: str) -> Step:
+    return Step(Entry(at=None, kind=EntryKind.NOTES, text=text), state=None)

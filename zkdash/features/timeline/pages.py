@@ -21,7 +21,7 @@ MAX_OUTAGES_SHOWN = 100
 
 
 async def show_timeline(request: web.Request) -> web.Response:
-    """GET /timeline?view=&q=&range=&from=&to=&cluster=&state=&before=&outage="""
+    """GET /timeline?view=&q=&range=&from=&to=&cluster=&state=&before=&outage=&down=&in="""
     visible = visible_to(request)
     views = request.app[TIMELINE]
     address, problems = parse_address(request.query, is_shared=is_for_share_link(request))

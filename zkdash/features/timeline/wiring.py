@@ -40,7 +40,7 @@ def setup(app: App) -> None:
         cluster_filter=pages.filter_clusters,
     )
     site.add_to_team_views(TeamViewPart.STATUS, "/timeline/uptime")
-    site.add_parameters_without_names("month", "zone")
+    site.add_parameters_without_names("down", "month", "zone")
     site.add_api(uptime_api)
     for route, handler in (
         ("/timeline/outages/{id}", show_outage),

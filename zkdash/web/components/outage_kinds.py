@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from zkdash.common.words import count
+from zkdash.status.outages import Outage
+from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
 
 NOUN_BY_KIND = {
@@ -27,6 +29,16 @@ SYMBOL_BY_KIND = {
 }
 REMARK_BY_KIND = {OutageKind.PLANNED: "planned", OutageKind.NOT_AN_OUTAGE: "marked as not an outage"}
 """What follows the title of a record, which only says what was measured."""
+
+
+def is_election(record: Outage) -> bool:
+    """Return whether it's only a disconnect, which an election explains."""
+    return record.is_disconnect and record.fault is FaultLocation.ELECTION
+
+
+def name_record(record: Outage) -> str:
+    """Return its title on pages. In the API, an election remains a "Disconnect"."""
+    return "Leader election" if is_election(record) else record.title
 
 
 def count_kind(number: int, kind: OutageKind) -> str:

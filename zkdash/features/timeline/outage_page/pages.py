@@ -22,7 +22,7 @@ from zkdash.features.notes.model import NOTES_CHANGED
 from zkdash.features.notes.queries import MAX_INTERNAL_NOTES, find_internal
 from zkdash.features.notes.writing import add_internal_note, read_note_form
 from zkdash.features.sessions.views import advise_on_loss
-from zkdash.features.timeline.address import TimelineAddress, View
+from zkdash.features.timeline.address import TimelineAddress, View, select_outage
 from zkdash.features.timeline.outage_page import marking, wording
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE, require_outage
 from zkdash.features.timeline.outage_page.report import OutageReport, read_outage_report
@@ -124,7 +124,7 @@ async def render_outage_page(
         to_choice=_to_choice,
         mark_draft=mark_draft or {},
         max_reason_length=marking.MAX_REASON_LENGTH,
-        timeline_url=timeline.url_around(outage.started_at, outage.end_as_of(now), now, outage),
+        timeline_url=timeline.url_around(outage.started_at, outage.end_as_of(now), now, select_outage(outage)),
         what_to_check=advise_on_loss,
     )
 

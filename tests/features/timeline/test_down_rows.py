@@ -1,0 +1,121 @@
+"""A dead server on the timeline: its row and pane, who may see them, and that they arrive live."""
+
+import re
+from html import unescape
+
+import pytest
+
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import route
+from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, person
+from tests.support.website.share_links import creating_links_of_edition, share
+from tests.support.website.site import message, message_with, running_site
+from tests.support.website.trouble import disconnect_briefly, record_servers, report_server, set_servers
+from zkdash.access.permissions import Role
+from zkdash.access.policies import CURRENT_EDITION, FOURTH_EDITION
+from zkdash.common.events import Severity
+from zkdash.features.timeline import outage_list
+
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with receiver() as webhook:
+        ops = route(webhook, group_wait_s=0.0, on=frozenset({"LOST", "CRITICAL"}))
+        async with running_site(tmp_path, "a", "b", routes=(ops,)) as running:
+            await running.settled()
+            await record_servers(running, "a", ("zk1:2181", None, "leader"), ("zk3:2181", None, "follower"))
+            yield running
+
+
+async def stop_server(site):
+    await set_servers(site, "a", "leader, follower, down")
+    await record_servers(site, "a", ("zk3:2181", "follower", "down"))
+
+
+async def start_server(site):
+    await set_servers(site, "a", "leader, follower, follower")
+    await record_servers(site, "a", ("zk3:2181", "down", "follower"))
+
+
+async def read(site, url="/timeline"):
+    return Page(await site.text(url)).line
+
+
+async def test_dead_server_arrives_live_with_its_row_and_who_was_notified(site):
+    async with await site.listen("/timeline") as viewer:
+        assert "server-down" not in await message(viewer)
+        await stop_server(site)
+        await message_with(viewer, "lane__bar--server-down", "zk3 is down, with no fault tolerance left")
+    text = await read(site)
+    assert "No outages, and no session was LOST. 1 cluster is at risk." in text
+    assert "CONNECTED throughout" in text
+    assert "Nobody yet: no alert has fired" in text
+
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+
+    async def is_notified():
+        return re.search(r"Notified \w+ at", await read(site))
+
+    await until(is_notified)
+    page = await site.text("/timeline")
+    assert 'href="/alerts/incidents/1">Open alert' in page
+    assert "lane__incident" not in page
+
+
+async def test_disconnect_at_the_failure_is_in_its_row_and_keeps_its_link(site):
+    await disconnect_briefly(site, "a")
+    await stop_server(site)
+    await start_server(site)
+
+    page = await site.text("/timeline")
+
+    assert page.count('class="episode__link"') == 1
+    assert re.search(r"a Server down\. zk3 was down\. .* CONNECTED SUSPENDED .*s CONNECTED", Page(page).line)
+    assert "a: disconnect<" in await site.text("/timeline?outage=5")
+
+
+async def test_each_period_can_be_paged_to_and_selected(site, monkeypatch):
+    monkeypatch.setattr(outage_list, "OUTAGES_PER_PAGE", 1)
+    await stop_server(site)
+    await start_server(site)
+    await record_servers(site, "a", ("zk1:2181", "leader", "silent"))
+    await record_servers(site, "a", ("zk1:2181", "silent", "follower"))
+
+    newest = await site.text("/timeline")
+    older = await site.text(unescape(re.search(r'href="([^"]*before=\d+[^"]*)"', newest)[1]))
+    link = unescape(re.search(r'episode__link" href="([^"]+)', older)[1])
+
+    assert "Cause zk1 was unresponsive." in Page(newest).line
+    assert "Cause zk3 was refusing connections." in await read(site, re.sub(r"&before=\d+", "", link))
+    assert "isn&#39;t a time" in await site.text("/timeline?down=noon", status=400)
+
+
+async def test_reader_of_another_cluster_sees_nothing_of_it(site):
+    await stop_server(site)
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.VIEWER, ("b",))
+
+    for url in ("/timeline", "/timeline?cluster=a", "/"):
+        assert not re.search("zk3|server-down|at risk", await site.text(url)), url
+
+
+@pytest.mark.parametrize("url", ["/timeline?view=outages", "/"])
+@pytest.mark.parametrize("edition", [FOURTH_EDITION, CURRENT_EDITION])
+async def test_only_new_links_show_it_and_none_names_a_receiver(site, url, edition):
+    await stop_server(site)
+    await start_server(site)
+    await until(lambda: shows_bar(site, url))
+    with creating_links_of_edition(edition):
+        page = await site.text(await share(site, url))
+
+    assert ("lane__bar--server-down" in page) == (edition == CURRENT_EDITION)
+    assert ("zk3 was down" in page) == (edition == CURRENT_EDITION and url != "/")
+    assert "Notified" not in page
+
+
+async def shows_bar(site, url):
+    return "lane__bar--server-down" in await site.text(url)

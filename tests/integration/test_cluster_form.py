@@ -41,6 +41,12 @@ def test_cluster_with_credentials_is_added_renamed_and_removed(zkdash, tree: Tre
     assert (added.status, added.headers["location"]) == (303, "/clusters/prod")
     dash.wait_state("prod", "CONNECTED")
 
+    record_url = "/clusters/prod/settings?record=%2Fjobs"
+    assert f'href="{record_url}"' in dash.get("/clusters/prod/changes?path=/jobs&only=1").text
+    filled_in = dash.get(record_url).text
+    assert 'id="fold-more" open' in filled_in
+    assert 'name="record" value="/jobs"' in filled_in
+
     settings = dash.get("/clusters/prod/settings")
     form |= {"saved": "prod", "stamp": read_stamp(settings)}
     tested, copied = post(dash, **form, do="test"), post(dash, **form, do="copy")

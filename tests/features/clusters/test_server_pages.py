@@ -394,6 +394,9 @@ async def test_stock_server_says_what_fsync_time_and_settings_require(own_site: 
     assert Page(html).text.count("4lw.commands.whitelist") == 1
     assert ('id="chart-fsynctime"' in html, 'id="server-settings"' in html) == (False, False)
 
+    own_site.platform.ensemble.told(replace(serving(SECOND), ok=False, metrics={}))
+    assert 'id="chart-fsynctime"' not in await own_site.text(here)
+
 
 @READS
 async def test_hostile_names_and_versions_are_text(site: Site) -> None:

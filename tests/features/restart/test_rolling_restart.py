@@ -186,6 +186,11 @@ def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
     assert "last restarted" in advice(L, F, F, uptime_ms=None).sentence
 
 
+def test_servers_without_uptimes_are_not_to_be_restarted_despite_a_blocker() -> None:
+    blocked = advise(status_of(L, F, F, uptime_ms=None), BEGAN, "a certificate has expired.")
+    assert (blocked.sentence, blocked.lacks_uptimes) == ("Wait: a certificate has expired.", False)
+
+
 @pytest.mark.parametrize("size", [1, 3, 5])
 def test_rolling_restart_is_done_when_all_servers_have_restarted(size: int) -> None:
     roles = (L, *[F] * (size - 1)) if size > 1 else (ServerRole.STANDALONE,)

@@ -25,6 +25,7 @@ from zkdash.web.core.formatting import format_value
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.visibility import visible_to
 from zkdash.znodes.reader import ClusterReader
+from zkdash.zookeeper.admin import Command, find_refusing
 
 MAX_BANDS = 100
 """The maximum number of outages in a chart, newest first."""
@@ -104,9 +105,16 @@ async def read_panel(
         bands=list_bands(outages, lanes.since, lanes.until, now_ms()),
         may_lack_older_bands=len(outages) >= MAX_BANDS,
         elections=[*{mark.x_percent // _MIN_ELECTION_DISTANCE_PERCENT: mark for mark in lanes.elections}.values()],
-        has_only_srvr=do_all_refuse_mntr(ensemble, servers) and query.time.end is None,
+        has_only_srvr=_lack_mntr(ensemble, servers) and query.time.end is None,
         drawings=await draw_for_share_link(request, cluster, servers, query.charts, lanes),
     )
+
+
+def _lack_mntr(ensemble: EnsembleStatus, servers: Sequence[str]) -> bool:
+    """Return whether these servers refuse `mntr`. If none is serving, what counts is whether they did until then."""
+    if any(sample.ok for name, sample in ensemble.samples.items() if name in servers):
+        return do_all_refuse_mntr(ensemble, servers)
+    return bool(servers) and find_refusing(ensemble.refusals, Command.MNTR, servers) == list(servers)
 
 
 def format_current_values(ensemble: EnsembleStatus, servers: Sequence[str], history: Series | None) -> dict[str, str]:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.ensemble.names import name_servers_briefly
+from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.clusters.chart_panel import format_current_values
 from zkdash.features.clusters.servers import ServerRow
 from zkdash.features.clusters.views import ClusterViews
 from zkdash.store.errors import StoreUnavailable
-from zkdash.web.components.numbers import CONNECTIONS, REQUESTS, get_maximum
+from zkdash.web.components.numbers import CONNECTIONS, REQUESTS, compute_numbers, get_maximum
 from zkdash.web.components.sparkline import to_trend_path
+from zkdash.web.core.formatting import format_value
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +44,7 @@ async def read_server_loads(views: ClusterViews, cluster: str) -> list[ServerLoa
         if sample is not None and sample.ok and CONNECTIONS in sample.metrics:
             connections = round(sample.metrics[CONNECTIONS])
             requests = format_current_values(ensemble, [server.name], history).get(REQUESTS, "")
+            requests = requests or _format_rate_since_full_probe(ensemble, server.name)
 
         buckets = history.series.get((server.name, CONNECTIONS), ()) if history else ()
         load = ServerLoad(
@@ -54,3 +57,10 @@ async def read_server_loads(views: ClusterViews, cluster: str) -> list[ServerLoa
         )
         loads.append(load)
     return loads
+
+
+def _format_rate_since_full_probe(ensemble: EnsembleStatus, server: str) -> str:
+    """Return a server's request rate before there is a history; "" if that isn't known either."""
+    only_this_server = replace(ensemble, samples={server: ensemble.samples[server]})
+    rate = compute_numbers(only_this_server, list(ensemble.full_samples.values())).requests_per_s
+    return "" if rate is None else f"{format_value(round(rate, 1))}/s"

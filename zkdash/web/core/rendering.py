@@ -333,6 +333,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "server_names": lambda cluster: map_to_brief_names(request.app[ZKDASH].ensemble.latest(cluster)),
         "find_refusals": partial(_find_refusals, request),
         "refuses_mntr": lambda cluster: do_all_refuse_mntr(request.app[ZKDASH].ensemble.latest(cluster)),
+        "is_checking_again": lambda target: request.headers.get("HX-Target", "").endswith(f"#{target}"),
         "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "menu_silences": partial(find_menu_silences, visible_to(request)),
         "board": request.app[FRAME_RENDERER],

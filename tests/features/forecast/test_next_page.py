@@ -79,9 +79,10 @@ async def test_risks_group_old_versions_and_can_be_filtered(tmp_path: Path) -> N
             sample = serving("zk1:2181", ServerRole.STANDALONE, now_ms(), cluster)
             site.platform.ensemble.told(replace(sample, version=version))
         page = await site.text("/next?q=3.8+C")
-        assert list_rows(page) == ["3.8.0 has known CVEs"]
-        assert list_rows(await site.text("/next")) == ["3.4.14 is end of life", "3.8.0 has known CVEs"]
-        assert "2 risks affect 3 of 4 clusters." in page
+        assert list_rows(page) == ["3.8.0 has 13 known CVEs"]
+        assert list_rows(await site.text("/next")) == ["3.4.14 is end of life", "3.8.0 has 13 known CVEs"]
+        assert "2 risks in 3 clusters" in page
+        assert page.count("13 known CVEs") + page.count("13 CVEs") == 1
         assert re.search(r"Not checked on 1 cluster: [^<]*CVEs and end of life", page)
 
 
@@ -102,16 +103,16 @@ async def test_forecasts_and_versions_are_ranked_in_one_table(tmp_path: Path) ->
 
         page = await site.text("/next")
         assert page.count("<table") == 1
-        assert "1 risk is due within 30 days" in page
+        assert "1 problem is expected within 30 days" in page
         assert list_rows(page) == [
             "TLS certificate expiry",
             "3.8.0 has a known data loss bug",
             "3.7.2 is end of life",
-            "3.8.0 has known CVEs",  # a standalone server never syncs with a leader
+            "3.8.0 has 13 known CVEs",  # a standalone server never syncs with a leader
         ]
         assert list_rows(await site.text("/next?q=lossy")) == [
             "3.8.0 has a known data loss bug",
-            "3.8.0 has known CVEs",
+            "3.8.0 has 13 known CVEs",
         ]
         assert list_rows(await site.text("/next?category=configuration")) == ["TLS certificate expiry"]
         assert "None found in this category" in await site.text("/next?category=capacity")
@@ -128,7 +129,7 @@ def test_exceeded_limit_comes_before_dated_risks_and_trend_ends_at_the_limit() -
         Forecast("list", "", "", usage=Usage("", fractions=(1.2,))),
     ]
     risks = rank_risks(describe_forecast(forecast, ["a"], now=0) for forecast in forecasts)
-    assert [risk.when for risk in risks] == ["Now", "In 2 hours", "At any time", "In 200 days"]
+    assert [risk.when for risk in risks] == ["Now", "In 2 hours", "Could happen now", "In 200 days"]
     assert [risk.trend for risk in risks] == [None, Trend("0.0,30.0 25.0,22.5 50.0,15.0", 50, 15), None, None]
 
 

@@ -79,7 +79,7 @@ class Risk:
     @property
     def when(self) -> str:
         if self.due_in_ms is None:
-            return "At any time" if self.urgency is Urgency.ANY_TIME else "Ongoing"
+            return "Could happen now" if self.urgency is Urgency.ANY_TIME else "Ongoing"
         if self.due_in_ms <= 0:
             return "Now"
         if self.due_in_ms < HOUR_MS:
@@ -143,7 +143,7 @@ def describe_release(release: ReleaseStatus, clusters: Sequence[str], *, can_los
     elif ended:
         title, urgency = "is end of life", Urgency.UNSUPPORTED
     elif release.vulnerabilities:
-        title, urgency = "has known CVEs", Urgency.UNSUPPORTED
+        title, urgency = f"has {count(len(release.vulnerabilities), 'known CVE')}", Urgency.UNSUPPORTED
     else:
         title, urgency, description = "is outdated", Urgency.OUTDATED, "No known CVEs."
 

@@ -57,7 +57,6 @@ async def show_versions(request: web.Request) -> web.Response:
             any(release.upgrade for release in versions.servers_by_release) for versions in cluster_versions
         ),
         as_of=releases.as_of,
-        branches_needing_newer_java=[branch for branch in releases.branches.values() if branch.java is not None],
     )
 
 

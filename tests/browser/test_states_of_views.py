@@ -74,7 +74,7 @@ VIEWS = {
     "/": View(
         "/",
         first=("/", "Add your first cluster"),
-        connecting=("/", "Monitoring started"),
+        connecting=("/", "Connecting"),
         empty="without a cluster it is the first start",
         partly=("/", "Production"),
         lost=("/", "zkdash couldn't connect"),
@@ -83,7 +83,7 @@ VIEWS = {
     ),
     "/clusters/{name}": of_cluster(
         "",
-        connecting=("/clusters/away", "Monitoring started"),
+        connecting=("/clusters/away", "Connecting"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod", "Connected (new session)."),
         lost=("/clusters/gone", "zkdash couldn't connect"),
@@ -500,7 +500,7 @@ VIEWS = {
     "/s/{token}": plain(
         "/s/PRODSHARE",
         first=(f"/s/{'x' * 43}", "This link has expired or was revoked"),
-        connecting=("/s/AWAYSHARE", "Monitoring started"),
+        connecting=("/s/AWAYSHARE", "Connecting"),
         partly="its readers need no grant",
         lost=("/s/GONESHARE", "zkdash couldn't connect"),
         error=(f"/s/{'x' * 43}", "Ask the person who sent it to you for a new one."),

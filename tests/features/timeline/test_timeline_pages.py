@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from html import unescape
 from pathlib import Path
 from typing import Any
@@ -18,7 +17,6 @@ from tests.support.website.site import READS, Site, message, message_with, runni
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.features.timeline import views
-from zkdash.features.timeline.event_page import name_previous_state
 from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
 from zkdash.zookeeper.states import Expired
 
@@ -147,18 +145,14 @@ async def test_an_event_of_an_outage_is_highlighted_in_its_chronology(shared_sit
 
 @READS
 async def test_first_connection_is_a_loss_only_if_it_took_too_long(shared_site: Site) -> None:
-    started, connected = (event for event in shared_site.bus.heard["Event.recorded!"] if event.cluster == "a")
+    _started, connected = (event for event in shared_site.bus.heard["Event.recorded!"] if event.cluster == "a")
 
     page = await shared_site.text(f"/timeline/events/{connected.id}")
-    assert re.search(r"<dt>Previous state</dt><dd>connecting for ", page)
+    assert "without a session</span>" in page
     assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0]).lower()
     assert re.search(
         rf'id="event-{connected.id}".*?without a session</span>', await shared_site.text(EVENTS), re.DOTALL
     )
-
-    never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)
-    assert name_previous_state(connected, [started]) == "connecting"
-    assert name_previous_state(connected, [never, started]) == name_previous_state(connected, []) == "lost"
 
 
 @READS

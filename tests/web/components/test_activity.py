@@ -27,6 +27,7 @@ from zkdash.features.timeline.address import parse_address
 from zkdash.features.timeline.views import TIMELINE
 from zkdash.store import server_history
 from zkdash.store.activity import ActivityFilter
+from zkdash.store.incidents import IncidentFilter
 from zkdash.store.rows import from_row, to_row
 from zkdash.web.components.activity import ActivityRow, read_activity
 from zkdash.web.components.chronology import list_entries
@@ -208,6 +209,58 @@ async def test_dead_server_is_the_newest_row_and_has_one_name(tmp_path) -> None:
             assert not re.search("zk:[12]|restarted", " ".join(texts)), url
         for event in await site.platform.events.find(subjects=["zk:1"]):
             assert "server.1" in (await site.text(f"/timeline/events/{event.id}")).partition("</title>")[0]
+
+
+@pytest.fixture
+async def site(tmp_path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "a") as running:
+        yield running
+
+
+async def test_page_of_an_event_begins_with_its_row_and_omits_what_is_empty(site: Site) -> None:
+    at = now_ms()
+    failure = ServerStateChange("a", "zk1", at - 60_000, FOLLOWER, DOWN, why="connection refused")
+    fired = rule("a", at, "server-down", "zk1", since=failure.at)
+    await record(site, [failure, fired, replace(fired, at=at + 1, severity=Severity.CRITICAL)])
+    (alert,) = await site.platform.alerts.incidents(IncidentFilter(rules=("server-down",)), 10)
+    worse, first = await site.platform.events.find(subjects=["zk1"])
+
+    html = (await site.text(f"/timeline/events/{first.id}")).partition('id="event"')[2].partition("</section>")[0]
+    assert re.search("zk1 is down · Connection refused Alert fired: server down", Page(f"<p {html}").line)
+    assert not re.search("Cause|Server|Session|none|–", Page(f"<p {html}").text)
+    for event in (first, worse):
+        assert f'href="/alerts/incidents/{alert.id}">server down' in await site.text(f"/timeline/events/{event.id}")
+
+
+@pytest.mark.parametrize(
+    ("subject", "delay_ms", "symbols"),
+    [("kafka /a", 20, ["lost"]), ("kafka /b", 20, ["unknown", "lost"]), ("kafka /a", -9000, ["unknown", "lost"])],
+)
+async def test_failure_of_an_application_has_one_row(site: Site, subject, delay_ms, symbols) -> None:
+    at = now_ms() - 60_000
+    change = Observation("a", at + delay_ms, EventKind.APPLICATION, Cause.APPLICATION, subject=subject, reason="left")
+    fired = replace(rule("a", at + 30_000, "app-unavailable", "kafka /a", since=at), severity=Severity.CRITICAL)
+    await record(site, [change, fired])
+
+    events = (await site.platform.events.find(subjects=["kafka /a", "kafka /b"]))[::-1]
+    assert sorted((entry.symbol for entry in list_entries(events, (), since=0)), reverse=True) == symbols
+
+
+async def test_recent_activity_is_about_the_clusters_and_joins_only_what_is_the_same(tmp_path) -> None:
+    async with running_site(tmp_path, "a", "b") as site:
+        site.platform.clusters.paths = ["a", "b"]
+        site["b"].drop()
+        site["b"].connect()
+        await site.settled()
+
+        assert "Monitoring started" in await site.text("/timeline?view=events")
+        assert "Monitoring started" not in await site.text("/clusters/a") + await site.text("/")
+        rows = re.search('id="recent".*?</ol>', await site.text("/"), re.DOTALL)[0].split("<li ")[1:]
+        assert [re.search(r"(a and b|b) session (\w+)", Page(f"<li {row}").line.lower()).groups() for row in rows] == [
+            ("b", "connected"),
+            ("b", "suspended"),
+            ("a and b", "connected"),
+        ]
 
 
 @READS

@@ -17,12 +17,15 @@ from zkdash.status.outages import Outage
 from zkdash.store.activity import ActivityFilter
 from zkdash.web.components.activity import read_activity
 from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, sort_by_time
+from zkdash.web.components.chronology import MONITORING_CAUSES
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, name_excuse
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident, url_for_outage
 from zkdash.web.core.visibility import Visible
 
 MAX_LINES = 8
+MAX_ROWS_READ = 3 * MAX_LINES
+"""Of the three rows for each restart of zkdash, only one is listed."""
 RECENT_EVENTS_PERIOD_MS = 24 * 3_600_000
 SAME_LINE_MS = 10_000
 MAX_NAMED_ROUTES = 4
@@ -37,13 +40,14 @@ class SentNotification(NamedTuple):
 async def render_recent_events(visible: Visible, cluster: str, outages: Iterable[Outage]) -> Markup:
     """Render a cluster's latest rows of the timeline, with its outages and notifications. Raises StoreUnavailable."""
     since = now_ms() - RECENT_EVENTS_PERIOD_MS
-    page = await read_activity(visible, ActivityFilter(clusters=[cluster]), since=since, limit=MAX_LINES)
+    page = await read_activity(visible, ActivityFilter(clusters=[cluster]), since=since, limit=MAX_ROWS_READ)
+    rows = [row for row in page.rows if row.event is None or row.event.cause not in MONITORING_CAUSES]
     alerts = visible.unfiltered.alerts.current.get(cluster)
     # These alerts aren't worded for the reader, who may not be allowed to read a note.
     without_notes = [replace(alert, acknowledged_note="") for group in alerts.groups for alert in group.incidents]
 
     entries = [
-        *(row.entry for row in reversed(page.rows)),
+        *(row.entry for row in reversed(rows)),
         *describe_notifications(_list_sent(visible, alerts)),
         *list_acknowledgements(without_notes),
         *describe_outages(outages),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cachetools import LRUCache
 from markupsafe import Markup
@@ -22,7 +22,7 @@ from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
 from zkdash.store.workers import MAX_WAIT_S, Worker
 from zkdash.timeline.events import Event
 from zkdash.web.components.alert_history import Entry
-from zkdash.web.components.chronology import SAME_FACT_MS, list_entries
+from zkdash.web.components.chronology import MONITORING_CAUSES, SAME_FACT_MS, list_entries
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
@@ -32,13 +32,15 @@ MAX_CACHED_EVENTS = 200
 MIN_READ_INTERVAL_S = 0.5
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Line:
     """Something that happened, with the clusters on the same servers that it happened to."""
 
     entry: Entry
     at: int
     clusters: list[str]
+    cause: Cause | None
+    """That of its event. A new session and a reconnect have the same text."""
 
     @property
     def element_id(self) -> str:
@@ -133,13 +135,15 @@ class RecentEvents:
         singles.sort(key=lambda line: line.at, reverse=True)
 
         lines: list[Line] = []
-        latest_by_fact: dict[tuple[str, str], Line] = {}
+        latest_by_fact: dict[tuple[str, str, Cause | None], Line] = {}
         for single in singles:
             (name,) = single.clusters
-            fact = (self._cards.list_names_on_ensemble(name)[0], single.entry.text)
+            fact = (self._cards.list_names_on_ensemble(name)[0], single.entry.text, single.cause)
             same = latest_by_fact.get(fact)
             if same is not None and same.at - single.at <= SAME_FACT_MS and name not in same.clusters:
                 same.clusters.append(name)
+                if same.entry.detail != single.entry.detail:  # their sessions may be on different servers
+                    same.entry = replace(same.entry, detail="")
             else:
                 latest_by_fact[fact] = single
                 lines.append(single)
@@ -150,7 +154,12 @@ class RecentEvents:
         events = [
             reader.redact_event(event)
             for event in reversed(self._recent_events)
-            if event.cluster == name and event.cause is not Cause.STOPPED
+            if event.cluster == name and event.cause not in MONITORING_CAUSES
         ]
         entries = list_entries(events, self._changes_by_cluster[name], since)
-        return [Line(entry, entry.at, [name]) for entry in entries[-MAX_LINES:] if entry.at and entry.at >= since]
+        cause_by_id: dict[int | None, Cause] = {event.id: event.cause for event in events}
+        return [
+            Line(entry=entry, at=entry.at, clusters=[name], cause=cause_by_id.get(entry.event_id))
+            for entry in entries[-MAX_LINES:]
+            if entry.at and entry.at >= since
+        ]

@@ -19,7 +19,7 @@ from zkdash.store.rows import from_row
 from zkdash.timeline.events import Event, event_from_row
 from zkdash.timeline.wording import MAX_FIRING_DELAY_MS, find_condition_start
 from zkdash.web.components.alert_history import Entry
-from zkdash.web.components.chronology import ServerEntry, list_entries
+from zkdash.web.components.chronology import SAME_FACT_MS, ServerEntry, list_entries
 from zkdash.web.core.query import LATEST_TIME_MS
 from zkdash.web.core.visibility import Visible
 
@@ -80,6 +80,13 @@ async def read_activity(
     if len(rows) > limit and rows[-1].at < (oldest_at := rows[limit - 1].at):
         return ActivityPage([row for row in rows if row.at >= oldest_at], older_than=oldest_at)
     return ActivityPage(rows, older_than=end if end > since else None)
+
+
+async def find_row_of_event(visible: Visible, event: Event, began_at: int) -> ActivityRow | None:
+    """Return the row that shows an event, or that it's folded into; None if it has none. Raises StoreUnavailable."""
+    window = Window(began_at - SAME_FACT_MS, began_at + SAME_FACT_MS + 1, CONTEXT_MS, MAX_FIRING_DELAY_MS)
+    rows = await _read_window(visible, ActivityFilter([event.cluster]), window)
+    return next((row for row in rows if any(each.id == event.id for each in row.events)), None)
 
 
 def list_transitions(transitions: Sequence[Event]) -> ActivityPage:

@@ -12,6 +12,7 @@ from itertools import pairwise
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS
 from zkdash.alerts.incidents import NO_LEADER, STATE_RULES, SUSPENDED, Incident
+from zkdash.apps.changes import FAILURE_RULES
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State, explain
 from zkdash.common.words import as_sentence, capitalise
 from zkdash.ensemble.server_states import STATES_WITHOUT_RESPONSE, ServerState, ServerStateChange, find_resumed_leaders
@@ -22,11 +23,15 @@ from zkdash.web.components.alert_history import Entry, EntryKind, sort_by_time
 from zkdash.web.core.urls import url_for_event, url_for_incident, url_for_server
 from zkdash.web.core.words import choose_alert_symbol, choose_event_symbol, explain_incident, format_alert_name
 
+MONITORING_CAUSES = (Cause.STARTING, Cause.STOPPED)
+"""These are about zkdash, and not about the cluster. *Recent activity* leaves them out."""
 ENTRIES_AT_EACH_END = 60
 ROLE_SETTLING_MS = 5000
 """A role that a server keeps for less than this is only a step of an election."""
 SAME_FACT_MS = 15_000
 """How far apart a server's change and the start or end of a rule's condition may be, if they're the same fact."""
+SAME_READING_MS = 5000
+"""How long after the reading of an application the changes in it may be recorded."""
 _RULES_ABOUT_SERVER_STATES = ("server-down", "quorum-at-risk", NO_LEADER)
 _FAILURE_WORDS = {
     ServerState.READ_ONLY: "is read-only",
@@ -71,6 +76,7 @@ def list_entries(
     server_facts = _describe_changes(changes, since)
     event_entries = [_describe_event(event) for event in events if event.kind is not EventKind.RULE]
     entry_by_event = {entry.event_id: entry for entry in event_entries}
+    application_changes = [event for event in events if event.kind is EventKind.APPLICATION]
 
     own_entries = [_describe_flapping(alert) for alert in alerts if alert.is_flapping]
     repeats_by_fact: dict[Entry, list[Entry]] = {}
@@ -81,6 +87,8 @@ def list_entries(
             fact = None  # it was closed, and nobody saw the problem end
         elif step.rule in STATE_RULES:
             fact = entry_by_event.get(step.event_id) or entry_by_event.get(_find_own_transition(step, events))
+        elif step.rule in FAILURE_RULES:
+            fact = entry_by_event.get(_find_application_change(step, application_changes))
         else:
             fact = _find_server_fact(step, server_facts)
         if fact is None:
@@ -89,13 +97,35 @@ def list_entries(
             repeats_by_fact.setdefault(fact, []).append(step.entry)
 
     facts = [*(entry for _change, entry in server_facts), *event_entries]
-    folded = [replace(fact, repeats=tuple(sort_by_time(repeats_by_fact.get(fact, ())))) for fact in facts]
+    folded = [_fold(fact, repeats_by_fact.get(fact, ())) for fact in facts]
     return sort_by_time([*folded, *own_entries])
+
+
+def describe_alone(event: Event, at: int) -> Entry:
+    """Return an entry for an event itself, even if lists fold it into another, or leave it out."""
+    return replace(_describe_event(event), at=at)
 
 
 def unfold(entries: Iterable[Entry]) -> list[Entry]:
     """Return the entries and what is folded into them, each at its own time."""
     return sort_by_time(each for entry in entries for each in (replace(entry, repeats=()), *entry.repeats))
+
+
+def _fold(fact: Entry, repeats: Sequence[Entry]) -> Entry:
+    """Return a fact with its alerts. An application's change has no colour of its own, so it takes their worst."""
+    if repeats and fact.kind is EntryKind.ALERTS:
+        symbols = [repeat.symbol for repeat in repeats]
+        fact = replace(fact, symbol="lost" if "lost" in symbols else symbols[0])
+    return replace(fact, repeats=tuple(sort_by_time(repeats)))
+
+
+def _find_application_change(step: _AlertStep, changes: Sequence[Event]) -> int | None:
+    """Return the id of the application's change that was found in the same reading as an alert's problem."""
+    if not step.is_start:
+        return None
+    first = bisect_left(changes, step.changed_at, key=lambda event: event.at)
+    last = bisect_right(changes, step.changed_at + SAME_READING_MS, key=lambda event: event.at)
+    return next((event.id for event in changes[first:last] if event.subject == step.subject), None)
 
 
 def _find_own_transition(step: _AlertStep, events: Sequence[Event]) -> int | None:
@@ -105,7 +135,7 @@ def _find_own_transition(step: _AlertStep, events: Sequence[Event]) -> int | Non
         event
         for event in events
         if event.to_state is (state if step.is_start else State.CONNECTED)
-        and event.cause not in (Cause.STARTING, Cause.STOPPED)
+        and event.cause not in MONITORING_CAUSES
         and -SAME_FACT_MS <= event.at - step.changed_at <= JOIN_WINDOW_MS
     )
     return next((event.id for event in transitions), None)
@@ -282,7 +312,7 @@ def _list_alert_steps(alerts: Sequence[Incident], events: Sequence[Event]) -> It
     for event in events:
         if event.kind is EventKind.RULE and event.id not in alert_event_ids:
             yield _AlertStep(
-                entry=replace(_describe_event(event), at=time_by_id[event.id]),
+                entry=describe_alone(event, time_by_id[event.id]),
                 rule=event.rule,
                 subject=event.subject,
                 is_start=event.cause is Cause.FIRING,

@@ -183,14 +183,14 @@ def test_time_fields_are_in_the_readers_zone_and_urls_in_utc(site: ZkDashProcess
 def test_times_can_be_shown_in_utc_and_exactly_on_focus(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(timezone_id="Asia/Tokyo", viewport={"width": 1280, "height": 900})
     page.goto(site.url("/timeline/events/1"))
-    at = page.locator("#event time").first
+    at = page.locator("#event dd time").first
     own = at.inner_text()
     page.get_by_role("button", name="Settings").click()
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     assert at.inner_text() != own
     assert at.inner_text().endswith("UTC")
     page.reload()
-    assert page.locator("#event time").first.inner_text().endswith("UTC")
+    assert page.locator("#event dd time").first.inner_text().endswith("UTC")
     page.goto(site.url("/timeline"))
     keys(page, "j")
     expect(page.locator("#tip")).to_have_text(re.compile(r"GMT\+9 · \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC"))

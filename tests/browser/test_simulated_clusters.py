@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,13 +15,14 @@ from playwright.async_api import Browser, Page, async_playwright, expect
 from tests.browser.conftest import ARGUMENTS
 from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.deadlines import patience_s
-from tests.support.fakes.ensembles import serving
+from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
 from tests.support.website.trouble import report_server, set_servers
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 TEAMS = ("ads", "maps", "news", "orders", "photos", "reviews", "search", "shop", "tickets", "video")
@@ -246,9 +248,33 @@ async def test_column_headings_stay_visible_while_scrolling(forty_clusters: Site
 
     await page.locator(".fleet__row").last.scroll_into_view_if_needed()
 
-    heading = page.locator("#fleet thead").get_by_text("Latency")
+    heading = page.locator("#fleet thead").get_by_text("Servers")
     await expect(heading).to_be_in_viewport()
     assert await heading.evaluate(IS_UNCOVERED)
+
+
+async def test_columns_appear_with_their_first_value_and_name_the_latency(
+    async_browser: Browser, tmp_path: Path
+) -> None:
+    async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
+        await page.set_viewport_size({"width": 1440, "height": 900})
+        await open_live(page, site, "/")
+        headings = page.locator("#fleet thead a:visible")
+        await expect(headings).to_have_text(["Cluster", "Servers"])
+
+        site.platform.ensemble.judged("a", HEALTHY, writes=WriteStatus(sync=CheckStatus(answered=True, latency_ms=9)))
+        srvr = {"avg_latency": 228, "num_alive_connections": 2, "znode_count": 5}
+        site.platform.ensemble.told(replace(serving("zk1:2181"), metrics=srvr))
+        await expect(headings).to_have_text(["Cluster", "Servers", "Sync latency", "Connections", "Znodes", "Version"])
+        await expect(page.locator("#cluster-a .fleet__latency")).to_have_text("9.0 ms", use_inner_text=True)
+
+        site.platform.ensemble.told(serving("zk2:2181", cluster="b", avg_latency=3, recent_latency=3))
+        await expect(headings.nth(2)).to_have_text("Latency")
+        await expect(page.locator("td.fleet__latency")).to_have_text(["sync 9.0 ms", "3.0 ms"], use_inner_text=True)
+
+        await page.goto(page.url + "clusters/a")
+        await expect(page.locator(".vital").first).to_have_text(re.compile(r"Sync latency\s+9 ms"))
+        await expect(page.locator('[data-label^="Latency"]')).to_have_count(0)
 
 
 async def test_enter_in_the_filter_opens_the_first_match(forty_clusters: Site, page: Page) -> None:

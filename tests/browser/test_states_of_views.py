@@ -83,7 +83,7 @@ VIEWS = {
     ),
     "/clusters/{name}": of_cluster(
         "",
-        connecting=("/clusters/away", "Connecting"),
+        connecting=("/clusters/away", "zkdash is connecting"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod", "Connected (new session)."),
         lost=("/clusters/gone", "zkdash couldn't connect"),
@@ -500,7 +500,7 @@ VIEWS = {
     "/s/{token}": plain(
         "/s/PRODSHARE",
         first=(f"/s/{'x' * 43}", "This link has expired or was revoked"),
-        connecting=("/s/AWAYSHARE", "Connecting"),
+        connecting=("/s/AWAYSHARE", "zkdash is connecting"),
         partly="its readers need no grant",
         lost=("/s/GONESHARE", "zkdash couldn't connect"),
         error=(f"/s/{'x' * 43}", "Ask the person who sent it to you for a new one."),

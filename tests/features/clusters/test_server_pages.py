@@ -341,7 +341,7 @@ async def test_dead_server_keeps_its_last_figures_and_says_what_to_check(own_sit
     for words in ("zk3 down for", "Refusing connections since", "running on zk3.", "Follower for 1 min", "0x100000005"):
         assert words in text
     assert "1,204 last known" in text
-    assert "7 metrics, as of" in text
+    assert "8 metrics, as of" in text
     assert "<title>zk3 (zk3:2181) · " in html
     assert "–" not in html.partition('id="server"')[2].partition('id="server-states"')[0]
 

@@ -13,6 +13,7 @@ from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason, Trans
 
 METRICS = {
     "avg_latency": 1.25,
+    "recent_latency": 1.25,
     "outstanding_requests": 0.0,
     "num_alive_connections": 12.0,
     "znode_count": 1204.0,

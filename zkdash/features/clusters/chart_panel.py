@@ -131,7 +131,7 @@ def format_current_values(ensemble: EnsembleStatus, servers: Sequence[str], hist
     values = {vital.metric: vital.formatted_value for vital in vitals if vital.formatted_value}
     if REQUESTS in values:
         values[REQUESTS] += "/s"
-    for metric in (*_GAUGES_OF_SERVERS, *_GAUGES_OF_ENSEMBLE):
+    for metric in (LATENCY, *_GAUGES_OF_SERVERS, *_GAUGES_OF_ENSEMBLE):
         highest = max((sample.metrics.get(metric, -1) for sample in samples), default=-1)
         if highest >= 0:  # ZooKeeper, too, reports -1 for no value
             values[metric] = format_value(round(highest, 1), CHART_BY_METRIC[metric].unit)

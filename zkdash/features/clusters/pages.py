@@ -27,7 +27,7 @@ from zkdash.status.uptime import WINDOW_WORDS, Uptime
 from zkdash.store.outages import MEASURED_KINDS, OutageFilter
 from zkdash.web.components.applications import render_applications_section
 from zkdash.web.components.maintenance import list_upcoming_maintenance
-from zkdash.web.components.numbers import Numbers, compute_numbers, list_serving_samples
+from zkdash.web.components.numbers import LATENCY, Numbers, compute_numbers, list_serving_samples
 from zkdash.web.components.outage import format_heading
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
@@ -92,7 +92,8 @@ async def show_cluster(request: web.Request) -> web.Response:
         format_heading=format_heading,
         upcoming_maintenance=list_upcoming_maintenance(dashboard, [cluster], now_ms()),
         lanes=stored.lanes,
-        vitals=list_vitals(numbers, views.get_sparkline_history(cluster.name)),
+        vitals=list_vitals(numbers, views.get_sparkline_history(cluster.name), is_path=cluster.config.path != "/"),
+        has_latency=numbers.latency_metric == LATENCY,
         versions=numbers.versions,
         recent_events=stored.recent_events,
         display_state=display_state(cluster.status.state, cluster.status.cause),

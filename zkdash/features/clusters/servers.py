@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Verdict
+from zkdash.web.components.numbers import get_current_latency
 from zkdash.web.components.sparkline import Sparkline
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.urls import url_for_server
@@ -105,7 +106,7 @@ def build_row(ensemble: EnsembleStatus, server: Server, sparkline: Sparkline, se
     is_serving = sample is not None and sample.ok
 
     metrics = sample.metrics if sample is not None else {}
-    latency_ms = metrics.get("avg_latency")
+    latency_ms = get_current_latency(metrics)
     outstanding_requests = metrics.get("outstanding_requests")
     zxid = sample.zxid if sample is not None and is_serving else None
 

@@ -17,7 +17,7 @@ from zkdash.features.overview.groups import Group, Grouping
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.public_notes import PublicNotes
 from zkdash.features.overview.recent_events import RecentEvents
-from zkdash.features.overview.table import COLUMN_TITLES, COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder
+from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder, name_columns
 from zkdash.features.overview.table_rows import TableRows
 from zkdash.web.components.maintenance import list_upcoming_maintenance
 from zkdash.web.core import Dashboard
@@ -96,12 +96,14 @@ class Content:
             (group.title, self._list_sorted_rows(filter(is_selected, group.cluster_names), order, grouping, viewer))
             for group in groups
         ]
-        columns = [
-            (column, title, _url_for_order(query or {}, order.get_order_after_click(column)))
-            for column, title in COLUMN_TITLES.items()
-        ]
         cards = [card for card in self._cards.list_visible(viewer) if is_selected(card.cluster.name)]
         names = {card.cluster.name for card in cards}
+        has_only_sync_latency = self._table_rows.has_only_sync_latency(names)
+        has_paths = any(card.cluster.config.path != "/" for card in cards)
+        columns = [
+            (column, title, _url_for_order(query or {}, order.get_order_after_click(column)))
+            for column, title in name_columns(has_only_sync_latency=has_only_sync_latency, has_paths=has_paths).items()
+        ]
         shows_events = lists_events and names and not self._cards.has_many_clusters(viewer)
         failures = self._failures.group(cards, viewer)
         return fragment(
@@ -113,6 +115,7 @@ class Content:
             order=order,
             columns_hidden_in_share_links=COLUMNS_HIDDEN_IN_SHARE_LINKS,
             columns=columns,
+            has_only_sync_latency=has_only_sync_latency,
             group_tag=grouping.tag_key,
             recent_events=self._recent_events.render(viewer, names) if shows_events else None,
             watched_since=self._history.get_recent_watch_start(now_ms()),

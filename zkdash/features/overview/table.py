@@ -83,6 +83,16 @@ def parse_order(text: str) -> SortOrder | None:
     return SortOrder(column, is_descending=text.startswith("-"))
 
 
+def name_columns(*, has_only_sync_latency: bool, has_paths: bool) -> dict[str, str]:
+    """Return the titles of the columns. Servers count all their znodes, also for a cluster that is only a path."""
+    titles = dict(COLUMN_TITLES)
+    if has_only_sync_latency:
+        titles["latency"] = "Sync latency"
+    if has_paths:
+        titles["znodes"] = "Ensemble znodes"
+    return titles
+
+
 def count_fitting_tags(tags: Sequence[tuple[str, str]]) -> int:
     """Return how many tags fit into their column, beside the number of the others. The first is always shown."""
     ends = list(accumulate(len(f"{key}={value}") + TAG_PADDING_CHARACTERS for key, value in tags))

@@ -17,7 +17,7 @@ from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, SortOr
 from zkdash.status.wording import explain_zookeeper
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.components.cluster_status import list_server_marks
-from zkdash.web.components.numbers import Numbers
+from zkdash.web.components.numbers import SYNC_LATENCY, Numbers
 from zkdash.web.components.sparkline import to_trend_path
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
@@ -46,6 +46,11 @@ class TableRows:
         """Take a cluster's numbers at the end of a minute."""
         if name in self.meters:
             self.meters[name].record_minute(self._dashboard.ensemble.latest(name))
+
+    def has_only_sync_latency(self, names: Iterable[str]) -> bool:
+        """Return whether each latency of these clusters is zkdash's own measurement."""
+        all_numbers = (self.meters[name].numbers for name in names)
+        return {numbers.latency_metric for numbers in all_numbers if numbers.latency_ms is not None} == {SYNC_LATENCY}
 
     def get_table_row(self, name: str, order: SortOrder, group_tag: str, viewer: Permissions) -> TableRow:
         """Return a cluster's row. It leaves out the tag with the key `group_tag`, which is the title above it."""

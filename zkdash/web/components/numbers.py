@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.ensemble.samples import MAX_GAP_MS, Sample, compute_counter_increase
@@ -10,6 +10,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.history.rollups import Bucket, Series
 
 LATENCY = "avg_latency"
+SYNC_LATENCY = "sync_latency"
 REQUESTS = "packets_received"
 CONNECTIONS = "num_alive_connections"
 ZNODES = "znode_count"
@@ -24,6 +25,8 @@ class Numbers:
     """An ensemble's numbers; None if unknown. If `is_partial`, the sums lack servers that may have clients, too."""
 
     latency_ms: float | None = None
+    latency_metric: str = LATENCY
+    """SYNC_LATENCY if the servers don't report their current latency, so that zkdash's own measurement stands in."""
     requests_per_s: float | None = None
     connections: float | None = None
     znodes: float | None = None
@@ -31,12 +34,15 @@ class Numbers:
     outstanding_requests: float | None = None
     versions: tuple[str, ...] = ()
     is_partial: bool = True
+    reporting_server_count: int = 0
 
     @property
     def known_count(self) -> int:
         """How many facts are known."""
         values = self.latency_ms, self.requests_per_s, self.connections, self.znodes
         known_values = sum(value is not None for value in values)
+        if self.latency_ms is not None and self.latency_metric == LATENCY:
+            known_values += 1  # it replaces the sync latency, which is known sooner
         return known_values if self.is_partial else known_values + 1  # complete sums count as one more fact
 
 
@@ -64,8 +70,10 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[S
     connections = read_metric(CONNECTIONS)
     outstanding = read_metric(OUTSTANDING)
     has_unseen_servers = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
+    latency_metric, latency_ms = _choose_latency(ensemble, merged_samples)
     return Numbers(
-        latency_ms=max(read_metric(LATENCY), default=None),
+        latency_ms=latency_ms,
+        latency_metric=latency_metric,
         requests_per_s=_compute_request_rate(earlier_samples, samples),
         connections=sum(connections) if connections else None,
         znodes=max(read_metric(ZNODES), default=None),
@@ -73,7 +81,23 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[S
         outstanding_requests=sum(outstanding) if outstanding else None,
         versions=tuple(sorted({sample.version for sample in samples if sample.version})),
         is_partial=has_unseen_servers or len(connections) < len(samples),
+        reporting_server_count=len(outstanding),
     )
+
+
+def get_current_latency(metrics: Mapping[str, float]) -> float | None:
+    """Return a server's latency (ms). With only `srvr`, or before 3.6, its average counts from its start: None."""
+    return metrics.get(LATENCY) if "recent_latency" in metrics else None
+
+
+def _choose_latency(ensemble: EnsembleStatus, samples: Sequence[Sample]) -> tuple[str, float | None]:
+    """Return the metric that says how slow the ensemble is now, and its value (ms)."""
+    latencies = [get_current_latency(sample.metrics) for sample in samples if LATENCY in sample.metrics]
+    known_latencies = [latency for latency in latencies if latency is not None]
+    if latencies and not known_latencies:
+        sync = ensemble.writes.sync
+        return SYNC_LATENCY, sync.latency_ms if sync.answered else None
+    return LATENCY, max(known_latencies, default=None)
 
 
 def _compute_request_rate(earlier_samples: Sequence[Sample], latest: Sequence[Sample]) -> float | None:

@@ -225,9 +225,7 @@ async def test_page_says_what_has_failed_already(site: Site, cluster: str) -> No
     watch(site, cluster, 300.0)
 
     site.platform.ensemble.judged(cluster, replace(WELL, followers=SERVERS[1:2], down=SERVERS[2:], may_fail=0))
-    assert re.findall(r"(\S+) · already down", Page(await site.text(f"/clusters/{cluster}/next")).text) == [
-        SERVERS[2]
-    ]
+    assert re.findall(r"(\S+) · already down", Page(await site.text(f"/clusters/{cluster}/next")).text) == [SERVERS[2]]
 
     site.platform.ensemble.judged(cluster, Verdict(Health.NO_QUORUM, "lost", False, down=SERVERS[1:]))
     assert "already has no quorum" in await site.text(f"/clusters/{cluster}/next")

@@ -34,7 +34,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.overview.board import BOARD
 from zkdash.features.overview.cards import Section
 from zkdash.features.overview.groups import Grouping
-from zkdash.features.overview.table import DEFAULT_ORDER
+from zkdash.features.overview.table import DEFAULT_ORDER, count_fitting_applications
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.core.words import DisplayState, display_state, explain
@@ -569,3 +569,11 @@ async def test_a_visitor_does_not_see_what_another_one_has_typed_into_the_url(
     async with running_site(tmp_path, "a", "b") as site:
         assert "zqtyped" in await site.text("/?next=zqtyped")
         assert "zqtyped" not in await site.text("/")
+
+
+@pytest.mark.parametrize(
+    ("titles", "shown"),
+    [("Kafka|Patroni", 2), ("Kafka|Service registry", 1), ("Kafka|HBase|Service registry", 2), ("Service registry", 1)],
+)
+def test_applications_are_counted_instead_of_cut(titles: str, shown: int) -> None:
+    assert count_fitting_applications(titles.split("|")) == shown

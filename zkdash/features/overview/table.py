@@ -26,6 +26,8 @@ COLUMNS_HIDDEN_IN_SHARE_LINKS = ("requests", "znodes", "version")
 """The columns that share links leave out."""
 TAGS_COLUMN_CHARACTERS = 28
 """The width of the column of tags in overview.css."""
+APPLICATIONS_COLUMN_CHARACTERS = 18
+"""The least width of the column of applications in overview.css."""
 TAG_PADDING_CHARACTERS = 3
 TAG_COUNT_CHARACTERS = 4
 
@@ -99,6 +101,15 @@ def count_fitting_tags(tags: Sequence[tuple[str, str]]) -> int:
     if not ends or ends[-1] <= TAGS_COLUMN_CHARACTERS:
         return len(tags)
     return max(1, sum(end + TAG_COUNT_CHARACTERS <= TAGS_COLUMN_CHARACTERS for end in ends))
+
+
+def count_fitting_applications(titles: Sequence[str]) -> int:
+    """Return how many titles fit into their column, beside the number of the others. The first is always shown."""
+    for shown in range(len(titles), 1, -1):
+        others = f" +{len(titles) - shown}" if shown < len(titles) else ""
+        if len(", ".join(titles[:shown]) + others) <= APPLICATIONS_COLUMN_CHARACTERS:
+            return shown
+    return 1
 
 
 def _pad_number(value: float | None) -> str:

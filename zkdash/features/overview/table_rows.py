@@ -13,7 +13,12 @@ from zkdash.ensemble.verdict import Health
 from zkdash.features.overview.cards import Card, Cards, TableRow
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.meter import ClusterMeter
-from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, SortOrder, count_fitting_tags
+from zkdash.features.overview.table import (
+    COLUMNS_HIDDEN_IN_SHARE_LINKS,
+    SortOrder,
+    count_fitting_applications,
+    count_fitting_tags,
+)
 from zkdash.status.wording import explain_zookeeper
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.components.cluster_status import list_server_marks
@@ -96,6 +101,7 @@ class TableRows:
             columns_hidden_in_share_links=COLUMNS_HIDDEN_IN_SHARE_LINKS,
             filter_text=self._cards.build_filter_text(card, sees_all_paths),
             application_titles=application_titles,
+            shown_app_count=count_fitting_applications(application_titles),
             tags=tags,
             shown_tag_count=count_fitting_tags(tags),
             application_problems=application_problems,

@@ -132,7 +132,7 @@ class RecentEvents:
     def _list_lines(self, reader: Reader, names: Iterable[str]) -> list[Line]:
         """Return the newest lines. What several paths of an ensemble had at the same time has one."""
         singles = [line for name in sorted(names) for line in self._list_lines_of_cluster(reader, name)]
-        singles.sort(key=lambda line: line.at, reverse=True)
+        singles.sort(key=lambda line: (line.at, line.entry.event_id or 0), reverse=True)
 
         lines: list[Line] = []
         latest_by_fact: dict[tuple[str, str, Cause | None], Line] = {}

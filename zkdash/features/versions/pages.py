@@ -30,12 +30,6 @@ class ClusterVersions:
     servers_by_release: dict[ReleaseStatus, list[str]]
     servers_without_version: list[str]
 
-    @property
-    def are_all_known(self) -> bool:
-        if self.servers_without_version or not self.servers_by_release:
-            return False
-        return all(release.branch is not None for release in self.servers_by_release)
-
 
 async def show_versions(request: web.Request) -> web.Response:
     """GET /versions"""
@@ -74,8 +68,10 @@ async def group_clusters_by_release(
 async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
     """Return whether the versions of all servers could be looked up."""
     versions = _collect_versions(request, cluster)
-    if not versions.are_all_known:
-        return [RELEASES_CHECK.not_checked("a server's version is unknown or isn't a known Apache ZooKeeper release")]
+    if versions.servers_without_version or not versions.servers_by_release:
+        return [RELEASES_CHECK.not_checked("not all servers are reporting their version right now")]
+    if any(release.branch is None for release in versions.servers_by_release):
+        return [RELEASES_CHECK.not_checked("a server's version isn't a known Apache ZooKeeper release")]
     if any(release.upgrade or release.vulnerabilities for release in versions.servers_by_release):
         return [
             replace(RELEASES_CHECK, outcome=Outcome.FINDING, reason="a server runs an outdated or vulnerable release")

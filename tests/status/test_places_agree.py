@@ -22,7 +22,10 @@ from tests.support.website.trouble import (
     set_servers,
     start_maintenance,
 )
+from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, Severity
+from zkdash.common.spans import HOUR_MS
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.verdict import Health
@@ -316,6 +319,25 @@ async def test_all_places_agree_on_one_dead_server_and_on_its_second_failure(sit
         await assert_all_show(site, read_levels, "ok")
         assert "status-line" not in await site.text("/clusters/a/charts")
         assert "Resolved at" in await site.text(f"/alerts/incidents/{alert_id}")
+
+
+async def test_all_places_agree_on_a_silenced_server(site, webhook):
+    draft = SilenceDraft(Matchers(("a",), subjects=("zk3:2181",)), "patch", "ada", ends_at=now_ms() + HOUR_MS)
+    await site.platform.alerts.actions.add_silence(draft)
+    await set_servers(site, "a", "leader, follower, down")
+    await record_servers(site, "a", ("zk1:2181", None, "leader"), ("zk3:2181", "follower", "down"))
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+
+    async def read_silences(site):
+        urls = ("/", "/clusters/a", "/clusters/a/servers/zk3:2181", "/alerts", "/alerts/incidents/1", "/timeline")
+        pages = {url: await site.text(url) for url in urls}
+        return {url: ("by ada" in Page(page).line, ">Acknowledge<" in page) for url, page in pages.items()}
+
+    await assert_all_show(site, read_silences, (True, False))
+    await assert_all_show(site, partial(read_words, alert_id=1), "at risk")
+    await assert_all_show(site, read_symbols, "warning")
+    await assert_all_show(site, read_present_bars, "server-down")
+    assert not webhook.hits
 
 
 @pytest.mark.parametrize("name", ["lost", "no writes", "application"])

@@ -41,6 +41,8 @@ class Happenings:
     lines: Sequence[Happening] = ()
     has_more: bool = False
     caveat: str = ""
+    is_off: bool = False
+    """Whether none of the clusters is recorded."""
 
 
 async def read_znode_changes(
@@ -51,7 +53,7 @@ async def read_znode_changes(
     if current_team_view() is not None and not recorded_clusters:
         return Happenings(caveat="No znode changes are recorded for this view.")
     if recorder is None or not recorded_clusters:
-        return Happenings(caveat="Recording is off. Set a cluster's record option to record znode changes.")
+        return Happenings(is_off=True)
 
     lines: list[Happening] = []
     is_truncated = False

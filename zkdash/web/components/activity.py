@@ -89,11 +89,6 @@ async def find_row_of_event(visible: Visible, event: Event, began_at: int) -> Ac
     return next((row for row in rows if any(each.id == event.id for each in row.events)), None)
 
 
-def list_transitions(transitions: Sequence[Event]) -> ActivityPage:
-    """Return the rows of some transitions of zkdash's sessions."""
-    return ActivityPage(_sort(row for event in transitions for row in _list_rows(event.cluster, [event], (), event.at)))
-
-
 def _sort(rows: Iterable[ActivityRow]) -> list[ActivityRow]:
     return sorted(rows, key=lambda row: (row.at, row.entry.event_id or 0))[::-1]
 

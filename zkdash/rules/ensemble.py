@@ -396,9 +396,9 @@ RULES: tuple[Rule[Probes], ...] = (
         name="no-leader",
         title="no quorum or down",  # each alert is called by its `ProvenOutage`
         description=(
-            "An ensemble has no quorum, or a standalone server is down or not serving requests. A route that names "
-            "this rule in `on` gets a [proven loss of quorum](../guides/alerts.md#get-a-lost-quorum-at-once) at once, "
-            "unless the delay is longer than the default."
+            "An ensemble has no quorum, or a standalone server is down or not serving requests. Routes that list it "
+            "in `on` are notified [as soon as that is proven](../guides/alerts.md#get-a-lost-quorum-at-once), "
+            "unless you've raised its delay."
         ),
         severity="critical",
         default="for 5s",

@@ -108,6 +108,8 @@ def test_no_page_nags_or_is_left_empty(page, tmp_path):
     with stock_setup(tmp_path) as (dash, ensemble):
         dash.wait_for(lambda: has_first_measurements(page, dash.url("")), 30, "a value in each column")
         flaws_by_address = {address: list(find_flaws(page)) for address in walk(page, dash.url(""))}
+        page.goto(dash.url("/alerts/rules"))
+        assert "can't fire in" in page.locator("main").inner_text()
 
     report = "\n".join(f"{address}: {flaws}" for address, flaws in flaws_by_address.items() if flaws)
     assert not report, report

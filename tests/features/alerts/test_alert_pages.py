@@ -212,7 +212,7 @@ async def test_entry_of_clusters_lost_together_is_only_silenced_if_all_of_them_a
         text = await until(read_page_with_status, what=status_text)
 
     assert "3 clusters at once" in text
-    assert ("Unsilence" in text) == offers_unsilence
+    assert ("End silence" in text) == offers_unsilence
 
 
 async def test_entry_of_clusters_lost_together_counts_each_path_of_an_ensemble(tmp_path: Path) -> None:

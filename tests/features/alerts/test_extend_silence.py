@@ -152,6 +152,6 @@ async def test_problem_with_a_silence_for_its_rule_needs_no_acknowledgement(site
     page = await site.text("/alerts")
 
     assert "Silenced by Ada" in Page(page).text
-    assert ">Unsilence<" in page
+    assert ">End silence<" in page
     assert "Unacknowledged" not in page
     assert 'id="badge" data-none' in page

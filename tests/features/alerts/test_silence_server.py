@@ -64,6 +64,18 @@ async def test_healthy_server_is_silenced_from_its_page_and_its_failure_says_so(
     assert "Not sent to team: silenced by ada" in alerts
     assert "Unacknowledged" not in Page(alerts).line.partition("Severity")[2]
     assert "Silence this server…" in await site.text("/clusters/a/servers/zk2:2181")
+    assert "trouble--down" not in await site.text(ZK3_PAGE)
+    assert (await site.text("/alerts/rules")).count("Nobody while silenced") == 2
+
+
+async def test_silence_that_matches_nothing_does_not_seem_to_cover_a_dead_server(site):
+    await submit(site, clusters="a", subjects="zk9.example")
+    await set_servers(site, "a", "leader, follower, down")
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+
+    assert "Other alerts until" in await site.text("/clusters/a")
+    assert "trouble--down" in await site.text(ZK3_PAGE)
+    assert "Nobody while silenced" not in await site.text("/alerts/rules")
 
 
 async def test_page_of_a_second_dead_server_is_about_that_one(site):

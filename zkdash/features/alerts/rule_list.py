@@ -39,6 +39,7 @@ from zkdash.config.rules import (
     default_rule_settings,
 )
 from zkdash.ensemble.names import name_servers_briefly
+from zkdash.ensemble.refusals import do_all_refuse_mntr
 from zkdash.features.alerts.receivers import Sources
 from zkdash.features.alerts.routes import suggest_sending_critical
 from zkdash.features.alerts.tabs import read_tabs
@@ -46,12 +47,15 @@ from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove, format_amount
 from zkdash.rules.rule import IncidentType, Rule
 from zkdash.web.components.open_alerts import is_silenced, list_open_alerts
+from zkdash.web.core.elements import render_again
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import Visible, visible_to
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _MAX_SHOWN_ALERTS = 10
+_PROBE_INTERVAL_S = 60.0
+"""No message announces that servers have begun to allow or refuse a command."""
 _OUTAGE_RULES = (NO_LEADER, *SESSION_LOSS_RULES)
 _MOST_IMPORTANT_RULES = (*_OUTAGE_RULES, SERVER_DOWN, "data-lost", "sync-timeout", "several-leaders")
 """A group names these first."""
@@ -151,9 +155,12 @@ async def list_rules(request: web.Request) -> web.Response:
     may_hide_routes = not (visible.permissions.sees_every_cluster and visible.policy.receivers)
     routes = visible.alerts.routes()
     only_route = routes[0] if len(routes) == 1 and not may_hide_routes else None
+    with_only_srvr = [name for name in clusters if do_all_refuse_mntr(visible.unfiltered.ensemble.latest(name))]
+    render_again(_PROBE_INTERVAL_S)
     return render(
         request,
         "alerts/rules.html",
+        with_only_srvr=with_only_srvr,
         tabs=await read_tabs(visible),
         rules=rows,
         groups=_group_by_receivers(rows),

@@ -39,7 +39,7 @@ def event_of(rule: str, reading: Evaluation, config: RuleConfig | None) -> Event
         ("restarted", Evaluation(True, summary="zk2 restarted in the last 5 minutes"), "zk2 restarted."),
         ("restarted", Evaluation(False), "The “server restarted” alert for zk2 ended."),
         ("no-leader", Evaluation(False, summary="zk1 leads again"), "zk1 leads again."),
-        ("fsync", Evaluation(False, summary="zk2 takes 2 ms"), "Alert fsync for zk2 ended. zk2 takes 2 ms."),
+        ("fsync", Evaluation(False, summary="zk2 takes 2 ms"), "The “slow fsync” alert for zk2 ended. zk2 takes 2 ms."),
     ],
 )
 def test_event_has_neither_times_nor_advice(
@@ -53,7 +53,7 @@ def test_event_has_neither_times_nor_advice(
 
 def test_rule_that_is_turned_off_is_no_recovery() -> None:
     event = event_of("server-down", Evaluation(False), None)
-    assert describe_event(event) == "Alert server-down for zk2 ended. The rule is disabled."
+    assert describe_event(event) == "The “server down” alert for zk2 ended. The rule is disabled."
 
 
 def test_every_rule_has_a_title_without_a_subject() -> None:

@@ -13,6 +13,7 @@ from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, events, server_changes
 
 _event, _change = events.c, server_changes.c
+_SERVING = ("leader", "follower", "observer", "standalone", "load-balancer")
 _BEGAN_AT = func.coalesce(_change.since, _change.at)
 
 
@@ -105,7 +106,10 @@ async def find_records(connection: Connection, filters: ActivityFilter, window: 
         within = select(events).where(*_match_events(filters), _event.at >= window.start, _event.at < window.end)
         queries["events"] = _unite(within, _select_rule_events_around(filters, window)) if filters.has_rules else within
     if filters.has_changes:
-        queries["changes"] = _unite(_select_changes_around(filters, window), _select_earlier_leaders(filters, window))
+        earlier = [_select_earlier_leaders(filters, window)]
+        if not filters.only_elections:
+            earlier.append(_select_states_before_gaps(filters, window))
+        queries["changes"] = _unite(_select_changes_around(filters, window), *earlier)
 
     rows_by_name = dict(zip(queries, await execute_batch(connection, *queries.values()), strict=True))
     return (
@@ -114,9 +118,9 @@ async def find_records(connection: Connection, filters: ActivityFilter, window: 
     )
 
 
-def _unite(first: Select[Any], second: Select[Any]) -> Select[Any]:
-    """Select the rows of both in one query, because an open page repeats it every few seconds."""
-    return select(first.union_all(second).subquery())
+def _unite(first: Select[Any], *others: Select[Any]) -> Select[Any]:
+    """Select the rows of all in one query, because an open page repeats it every few seconds."""
+    return select(first.union_all(*others).subquery())
 
 
 def _match_events(filters: ActivityFilter) -> list[ColumnElement[bool]]:
@@ -167,6 +171,21 @@ def _select_changes_around(filters: ActivityFilter, window: Window) -> Select[An
         _change.at.between(leader.c.at - window.margin_ms, leader.c.at + window.margin_ms),
     )
     return select(server_changes).join(leader, is_near_leader).where(is_around).distinct()
+
+
+def _select_states_before_gaps(filters: ActivityFilter, window: Window) -> Select[Any]:
+    """For each server whose monitoring starts in a window, select its last change before that, unless it served."""
+    started = (
+        select(_change.cluster, _change.server)
+        .where(*_match_changes(filters), _change.was.is_(None))
+        .where(_change.at >= window.wide_start, _change.at < window.wide_end)
+        .subquery("started")
+    )
+    earlier = server_changes.alias("before_gap")
+    is_its = and_(earlier.c.cluster == started.c.cluster, earlier.c.server == started.c.server)
+    last = select(earlier.c.id).where(is_its, earlier.c.at < window.wide_start).order_by(earlier.c.at.desc()).limit(1)
+    last_ids = select(last.correlate(started).scalar_subquery()).select_from(started)
+    return select(server_changes).where(_change.id.in_(last_ids), _change.now.not_in(_SERVING))
 
 
 def _select_earlier_leaders(filters: ActivityFilter, window: Window) -> Select[Any]:

@@ -69,7 +69,9 @@ def format_event_title(event: Event) -> str:
         return format_outage_statement(outage, is_open=event.cause is Cause.FIRING)
     if event.cause is Cause.FIRING:
         return format_rule_statement(event.rule, event.subject, is_open=True)
-    alert = f"the “{incident_types()[event.rule].title}” alert" if is_momentary(event.rule) else f"alert {event.rule}"
+    incident_type = incident_types().get(event.rule)
+    title = incident_type.title if incident_type is not None else ""
+    alert = f"the “{title or event.rule.replace('-', ' ')}” alert"
     return f"{alert} for {event.subject} ended" if event.subject else f"{alert} ended"
 
 

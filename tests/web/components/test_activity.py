@@ -184,6 +184,25 @@ async def test_later_alerts_do_not_displace_the_marks_of_a_past_range(tmp_path, 
     assert "lane__incident" in page.partition('id="lane-a"')[2].partition('class="legend"')[0]
 
 
+async def test_server_that_came_back_while_not_monitored_is_back_up(tmp_path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        changes = [
+            ServerStateChange("a", "zk1", START, FOLLOWER, DOWN),
+            ServerStateChange("a", "zk2", START, None, FOLLOWER),
+            ServerStateChange("a", "zk1", START + HOUR_MS, None, FOLLOWER),
+            ServerStateChange("a", "zk2", START + HOUR_MS, None, FOLLOWER),
+        ]
+        await record(site, changes)
+
+        text = Page(
+            await site.text(f"/timeline?view=events&range=own&from={format_iso_time(START + 30 * MINUTE_MS)}")
+        ).line
+
+    assert "zk1 is back up · Found when monitoring started" in text
+    assert "zk2" not in text
+    assert "zk1 is down" not in text
+
+
 async def test_dead_server_is_the_newest_row_and_has_one_name(tmp_path) -> None:
     async with running_site(tmp_path, "a") as site:
         await site.settled()

@@ -165,11 +165,28 @@ def _describe_changes(changes: Sequence[ServerStateChange], since: int) -> list[
     lasting = _merge_changes(changes, since)
     still_leads = find_resumed_leaders(lasting)
     previous_leaders = _find_previous_leaders([change for change in lasting if change not in still_leads])
+    found_again = _find_recoveries_in_gaps(lasting)
+
+    def is_listed(change: ServerStateChange) -> bool:
+        if change.at <= since:
+            return change.now.fails
+        return _is_news(change) or change in previous_leaders or change in found_again
+
     return [
         (change, _describe_change(change, still_leads.get(change), previous_leaders.get(change, "")))
-        for change in lasting
-        if (_is_news(change) or change in previous_leaders if change.at > since else change.now.fails)
+        for change in filter(is_listed, lasting)
     ]
+
+
+def _find_recoveries_in_gaps(changes: Sequence[ServerStateChange]) -> set[ServerStateChange]:
+    """Return the first observations of servers that have come back while zkdash wasn't monitoring."""
+    recoveries = set()
+    is_failing: dict[str, bool] = {}
+    for change in changes:
+        if change.was is None and change.now.serves and is_failing.get(change.server):
+            recoveries.add(change)
+        is_failing[change.server] = change.now.fails
+    return recoveries
 
 
 def _find_previous_leaders(changes: Sequence[ServerStateChange]) -> dict[ServerStateChange, str]:
@@ -242,6 +259,8 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None, previo
         words = f"changed from {change.was} to {change.now}"
     else:
         words = "is back up"
+    if change.was is None and not is_election and (change.now.fails or change.now.serves):
+        details.append("Found when monitoring started")
 
     return ServerEntry(
         at=change.began_at,

@@ -82,6 +82,11 @@ CASES = {
         {"alerts": [alert("quorum-at-risk", 400, 700)]},
         ["At risk. zk1 and zk2 were down. No fault tolerance was left for 5 min of that time. 1 h"],
     ),
+    "one of three, too briefly for an alert": (
+        absent(100, 120),
+        {"has_always_had_three_voters": True},
+        ["At risk. zk1 was down, with no fault tolerance left. 20 s"],
+    ),
     "a flapping alert proves nothing": (
         absent(100, 700),
         {"alerts": [alert("quorum-at-risk", 0, 900, resolved_why=CALM_REASON)]},

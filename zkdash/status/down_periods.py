@@ -1,6 +1,7 @@
 """The periods in which a server was down, and its cluster kept serving. They are no outages. Pure. Times are UTC ms.
 
-They are derived from the log of the servers' states. Only the rule `quorum-at-risk` knows about the fault tolerance.
+They are derived from the log of the servers' states. It lacks the fault tolerance, so with more than three servers,
+that comes from the alerts of `quorum-at-risk`.
 """
 
 from __future__ import annotations
@@ -103,6 +104,7 @@ class ClusterRecord:
     outages: Collection[Outage]
     alerts: Collection[Incident]
     is_at_risk_now: bool
+    has_always_had_three_voters: bool = False
     failed_now: Collection[str] = ()
     """The servers that the verdict counts as failed."""
 
@@ -241,7 +243,8 @@ def _group_overlapping(absences: Iterable[Absence]) -> list[list[Absence]]:
 def _join(record: ClusterRecord, absences: Sequence[Absence], at_risk: PeriodIndex, unknown: PeriodIndex) -> DownPeriod:
     start, end = absences[0].start, max(absence.end for absence in absences)
     is_ongoing = any(absence.is_ongoing for absence in absences)
-    at_risk_ms = at_risk.sum_ms(start, end)
+    unmonitored_ms = unknown.sum_ms(start, end)
+    at_risk_ms = end - start if record.has_always_had_three_voters else at_risk.sum_ms(start, end)
     if is_ongoing and record.is_at_risk_now and not at_risk_ms:  # the rule hasn't fired yet
         at_risk_ms = end - max(absence.start for absence in absences if absence.is_ongoing)
     return DownPeriod(
@@ -251,6 +254,6 @@ def _join(record: ClusterRecord, absences: Sequence[Absence], at_risk: PeriodInd
         end=end,
         is_ongoing=is_ongoing,
         is_at_risk_now=is_ongoing and record.is_at_risk_now,
-        at_risk_ms=at_risk_ms,
-        unmonitored_ms=unknown.sum_ms(start, end),
+        at_risk_ms=min(at_risk_ms, end - start - unmonitored_ms),
+        unmonitored_ms=unmonitored_ms,
     )

@@ -33,6 +33,8 @@ class FailedServers(NamedTuple):
     changes: Sequence[Row]
     exact_since: dict[tuple[str, str], int]
     """By cluster and server: the time (UTC ms) up to which some of its changes were left out."""
+    server_counts: Counter[str]
+    """How many servers each cluster has ever had."""
 
 
 class _Slot(NamedTuple):
@@ -53,7 +55,7 @@ async def find_failed_servers(
     server_counts = Counter(row["cluster"] for row in servers)
     failed = [row for row in servers if row["has_failed"] and server_counts[row["cluster"]] > 1]
     if not failed:
-        return FailedServers((), {})
+        return FailedServers((), {}, server_counts)
 
     exact_since = {(row["cluster"], row["server"]): row["cut_at"] for row in failed if row["cut_at"] is not None}
     whole_slots = [_Slot(row["cluster"], row["server"], row["cut_at"] or since, until) for row in failed]
@@ -62,7 +64,7 @@ async def find_failed_servers(
         thinned_slots += _split(_Slot(cluster, server, since, cut_at), math.ceil((until - since) / SLOT_COUNT))
 
     slots = {"whole": json.dumps(whole_slots), "thinned": json.dumps(thinned_slots)}
-    return FailedServers(await fetch(connection, _select_changes(), slots), exact_since)
+    return FailedServers(await fetch(connection, _select_changes(), slots), exact_since, server_counts)
 
 
 def _split(slot: _Slot, length_ms: int) -> Iterator[_Slot]:

@@ -173,7 +173,7 @@ async def test_heading_lanes_and_rows_count_the_same_outages(site: Site, monkeyp
     await disconnect_briefly(site, "a-us")
     await deny_access(site, "b-us")
     page = await site.text("/timeline")
-    assert ">2 outages · 1 disconnect · 1 monitoring gap<" in page
+    assert ">2 outages · 1 monitoring gap<" in page
     assert 'class="lanes__note">2 outages<' in page
     titles = re.findall(r'episode__what"><strong>.*?</strong> ([\w ]+)', page)
     assert titles == ["Not monitored", "Writes stalled", "Writes stalled"]

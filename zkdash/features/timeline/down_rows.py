@@ -133,7 +133,8 @@ class DownRow:
     @property
     def _partly_at_risk(self) -> str:
         at_risk_ms = sum(period.at_risk_ms for period in self.periods)
-        is_throughout = self._total_ms - at_risk_ms <= _ABOUT_AS_LONG_MS
+        monitored_ms = self._total_ms - sum(period.unmonitored_ms for period in self.periods)
+        is_throughout = monitored_ms - at_risk_ms <= _ABOUT_AS_LONG_MS
         return "" if is_throughout else f" for {format_duration(at_risk_ms)} of that time"
 
     @property

@@ -56,11 +56,12 @@ class Explanation:
 
 
 async def read_explanation(visible: Visible, row: OutageRow | DownRow, now: int) -> Explanation:
-    """Raises StoreUnavailable."""
+    """Return what the pane says about a row. Raises StoreUnavailable."""
     if isinstance(row, DownRow):
         return await _explain_absence(visible, row)
 
-    steps = await read_outage_steps(visible, row.first, row.lead_up.start if row.lead_up else row.started_at, now)
+    since = row.lead_up.start - SAME_MOMENT_MS if row.lead_up else row.started_at  # the session may notice it first
+    steps = await read_outage_steps(visible, row.first, since, now)
     if len(row.elections) != 1 or row.is_ongoing or not visible.policy.down_periods:
         return Explanation(steps)
 

@@ -85,7 +85,8 @@ class OutagesOfPeriod:
 
     @property
     def totals_text(self) -> str:
-        return describe_counts(self.totals)
+        """Disconnects are among the lesser troubles, or have no row of their own."""
+        return describe_counts({**self.totals, OutageKind.DISCONNECT: 0})
 
     @property
     def lesser_troubles_text(self) -> str:
@@ -93,7 +94,7 @@ class OutagesOfPeriod:
         at_risk = {name for name, periods in self.down_periods.items() if any(each.is_at_risk for each in periods)}
         at_risk_now = {name for name, periods in self.down_periods.items() if periods[-1].is_at_risk_now}
         down_now = {name for name, periods in self.down_periods.items() if periods[-1].is_ongoing}
-        disconnects = [each for row in self.rows if self.has_only_disconnects for each in row.outages]
+        disconnects = [each for row in self.rows if row.first.is_disconnect for each in row.outages]
         clusters_by_predicate = {
             ("is at risk", "are at risk"): at_risk_now,
             ("has a server down", "have a server down"): down_now - at_risk_now,
@@ -261,7 +262,7 @@ async def read_page(visible: Visible, period: OutagesOfPeriod, address: Timeline
     return replace(
         outages,
         trails={row.id: _build_trail(visible, row, period, now) for row in page},
-        notes=await _read_notes(visible, [*page, selected] if selected else page),
+        notes=await _read_notes(visible, page, period),
         minor=await read_minor_lines(visible, period.reconnects, period.sessions),
     )
 
@@ -281,20 +282,33 @@ def _build_trail(visible: Visible, row: Row, period: OutagesOfPeriod, now: int) 
     return build_trail(visible, row.cluster, period.sessions[row.cluster], start, row.end_as_of(now))
 
 
-async def _read_notes(visible: Visible, rows: Sequence[Row]) -> dict[int | str, str]:
+async def _read_notes(visible: Visible, rows: Sequence[Row], period: OutagesOfPeriod) -> dict[int | str, str]:
     """Return what each row says besides its summary: who won its election, or what came before its outage."""
-    election_by_row = {row.id: row.elections[0] for row in rows if len(row.elections) == 1}
-    results = await read_election_results(visible, election_by_row.values())
+    elections_by_row = {row.id: _list_elections(row, period) for row in rows}
+    results = await read_election_results(visible, [each[0] for each in elections_by_row.values() if len(each) == 1])
 
     notes: dict[int | str, str] = {}
     for row in rows:
-        result = results.get(election_by_row[row.id].id, "") if row.id in election_by_row else ""
-        if isinstance(row, DownRow) and row.elections:
-            title = count(len(row.elections), "leader election") if row.elections[1:] else "Leader election"
-            notes[row.id] = f"{title}: {result}" if result else f"{title}."
-        elif isinstance(row, OutageRow):
-            notes[row.id] = describe_lead_up(row.lead_up) if row.lead_up else result
+        elections = elections_by_row[row.id]
+        result = results.get(elections[0].id, "") if len(elections) == 1 else ""
+        if isinstance(row, OutageRow) and row.lead_up is None:
+            notes[row.id] = result
+            continue
+
+        sentences = [describe_lead_up(row.lead_up)] if row.lead_up else []
+        if elections:
+            title = count(len(elections), "leader election") if elections[1:] else "Leader election"
+            sentences.append(f"{title}: {result}" if result else f"{title}.")
+        notes[row.id] = " ".join(sentences)
     return notes
+
+
+def _list_elections(row: Row, period: OutagesOfPeriod) -> Sequence[Outage]:
+    if row.lead_up is None:
+        return row.elections
+    since, until = row.lead_up.start - SAME_MOMENT_MS, row.lead_up.end
+    own = (each for each in period.explained if each.cluster == row.cluster and since <= each.started_at <= until)
+    return list(filter(is_election, own))
 
 
 async def _find_selected_row(visible: Visible, period: OutagesOfPeriod, address: TimelineAddress) -> Row | None:

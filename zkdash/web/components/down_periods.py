@@ -9,7 +9,7 @@ from zkdash.alerts.incidents import QUORUM_AT_RISK, SERVER_DOWN, Incident
 from zkdash.common.priority import in_slices
 from zkdash.ensemble.failures import list_failed_servers
 from zkdash.ensemble.server_states import ServerStateChange
-from zkdash.ensemble.verdict import Health
+from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.status.down_periods import ClusterRecord, DownPeriod, find_down_periods
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
@@ -58,11 +58,16 @@ async def read_down_periods(
             outages=outages.get(name, ()),
             alerts=alerts[name],
             is_at_risk_now=status is not None and status.verdict.health is Health.AT_RISK,
+            has_always_had_three_voters=failed.server_counts[name] == 3 and _has_only_three_voters(status),
             failed_now=() if status is None else list_failed_servers(status.verdict),
         )
         if periods := find_down_periods(record):
             periods_by_cluster[name] = periods
     return periods_by_cluster
+
+
+def _has_only_three_voters(status: EnsembleStatus | None) -> bool:
+    return status is not None and (len(status.servers), status.verdict.voters, status.verdict.quorum_size) == (3, 3, 2)
 
 
 async def _read_alerts(

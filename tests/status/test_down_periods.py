@@ -174,6 +174,14 @@ def test_only_a_disconnect_at_the_failure_and_its_own_alerts_belong_to_a_period(
     assert drop_alerts_of_periods(alerts, periods) == alerts[1:]
 
 
+def test_disconnect_just_after_a_brief_absence_is_in_its_row():
+    periods, late = find(absent(100, 102)), outage(105, 106, Impact.NONE)
+
+    (row,) = build_down_rows(periods, find_explained([late], {"a": periods}), {"a": "a"}, 0)
+
+    assert row.disconnects == (late,)
+
+
 def test_paths_of_an_ensemble_share_a_row():
     (period,) = find(absent(100, 700))
     (row,) = build_down_rows([period, replace(period, cluster="b")], (), {"a": "A", "b": "B"}, 0)

@@ -221,7 +221,8 @@ def build_down_rows(
         own_disconnects = [each for each in disconnects if each.cluster == cluster]
         for run in _fold_repeats(periods_by_cluster[cluster], repeats_within_ms):
             start, end = run[0].start, run[-1].end
-            within = tuple(each for each in own_disconnects if start - SAME_MOMENT_MS <= each.started_at <= end)
+            until = max(end, run[-1].absences[-1].start + SAME_MOMENT_MS)
+            within = tuple(each for each in own_disconnects if start - SAME_MOMENT_MS <= each.started_at <= until)
             fact = (start, end, run[0].absences[0].server)
             row = row_by_fact.get(fact, DownRow(tuple(run), {}))
             clusters = {**row.clusters, cluster: labels[cluster]}

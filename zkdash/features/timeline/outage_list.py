@@ -274,12 +274,13 @@ def _to_time(before: int, rows: Sequence[OutageRow]) -> int:
 
 
 def _build_trail(visible: Visible, row: Row, period: OutagesOfPeriod, now: int) -> Trail:
-    start = row.started_at
-    if isinstance(row, DownRow):  # the session may have noticed it before the probes
-        start = min([start, *(each.started_at for each in row.disconnects)])
+    start, end = row.started_at, row.end_as_of(now)
+    if isinstance(row, DownRow):  # the session may have noticed it before or after the probes
+        times = [start, end, *(each.started_at for each in row.disconnects)]
+        start, end = min(times), max(times)
     elif row.lead_up is not None:
         start = row.lead_up.start - SAME_MOMENT_MS
-    return build_trail(visible, row.cluster, period.sessions[row.cluster], start, row.end_as_of(now))
+    return build_trail(visible, row.cluster, period.sessions[row.cluster], start, end)
 
 
 async def _read_notes(visible: Visible, rows: Sequence[Row], period: OutagesOfPeriod) -> dict[int | str, str]:

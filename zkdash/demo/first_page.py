@@ -53,6 +53,7 @@ class FirstPage(SitePart):
         while not all(map(self._is_probed, self._measurements)):  # noqa: ASYNC110 - only during the start
             await asyncio.sleep(POLL_INTERVAL_S)
 
+        await asyncio.gather(*map(self._show_latency, self._measurements))
         self._show_measured_request_rates()
         _, token = await self._links.make(TEAM_VIEW, ANONYMOUS)
         await asyncio.to_thread(self._mailbox.mark_ready, f"s/{token}")
@@ -73,6 +74,14 @@ class FirstPage(SitePart):
 
     def _is_probed(self, name: str) -> bool:
         return self._is_connected(name) and not self._board.table_rows.meters[name].numbers.is_partial
+
+    async def _show_latency(self, name: str) -> None:
+        """A stock server only has one after zkdash's first sync. Its row would wait for the next round of probes."""
+        meter = self._board.table_rows.meters[name]
+        while meter.numbers.latency_ms is None:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            if meter.update_if_more_is_known(self._dashboard.ensemble.latest(name)):
+                self._board.cards[name].table_row_cache.clear()
 
     async def _mark_sample_outages(self) -> None:
         """Add a note to each made-up outage that says so."""

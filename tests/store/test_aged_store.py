@@ -31,7 +31,7 @@ from zkdash.common.spans import DAY_MS
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.metrics.service import METRICS
-from zkdash.store import Store, deliveries, outages, prune, server_history, transitions
+from zkdash.store import Store, deliveries, outages, prune, server_failures, server_history, transitions
 from zkdash.store.access import prune_audit_entries
 from zkdash.store.periods import ClusterPeriod
 
@@ -143,6 +143,7 @@ async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(pos
                 await store.read(outages.find_during, last_week, [outages.OutageKind.DOWNTIME]),
                 await store.read(transitions.find, CLUSTERS[2:], now - 7 * DAY_MS, now, last_before=now - 7 * DAY_MS),
                 await store.read(server_history.find_state_changes_between, FLAPPING_CLUSTER, now, now, 1),
+                (await store.read(server_failures.find_failed_servers, CLUSTERS[2:], now - 7 * DAY_MS, now)).changes,
             ]
     finally:
         await store.close()

@@ -14,6 +14,7 @@ from zkdash.common.events import Severity
 from zkdash.common.globs import list_exceptions
 from zkdash.common.paths import is_within
 from zkdash.common.selectors import ALL
+from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
 from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, GrantConfig
@@ -69,10 +70,22 @@ def _list_routes_asking_for(config: Config, rule: str, severity: Severity) -> li
     return [route for route in config.alerts if route.notifies_firing and route.asks_for(rule, severity)]
 
 
+def gets_critical_alert(route: AlertConfig, rule: str, cluster: ClusterIdentity) -> bool:
+    """Return whether a route's filters let it pass. `alerts/outage_routes.py` adds the silences to that."""
+    return route.notifies_firing and route.asks_for(rule, Severity.CRITICAL) and route.covers(cluster)
+
+
+def list_clusters_without_route_for_lost(config: Config) -> list[str]:
+    return [cluster.name for cluster in _list_unheard(config, config.clusters, "lost")]
+
+
 def _list_unheard(config: Config, clusters: Iterable[ClusterConfig], rule: str) -> list[ClusterConfig]:
     """Return those of the clusters whose critical alerts of a rule no route gets."""
-    routes = _list_routes_asking_for(config, rule, Severity.CRITICAL)
-    return [cluster for cluster in clusters if not _covers_any(routes, [cluster])]
+
+    def is_heard(cluster: ClusterIdentity) -> bool:
+        return any(gets_critical_alert(route, rule, cluster) for route in config.alerts)
+
+    return [cluster for cluster in clusters if not is_heard(cluster.identity)]
 
 
 def _covers_any(routes: Sequence[AlertConfig], clusters: Iterable[ClusterConfig]) -> bool:

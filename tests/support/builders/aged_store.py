@@ -34,7 +34,7 @@ from zkdash.store.rows import from_row
 
 FLAPPING_CLUSTER = "c001"
 WORKING_ROUTE, FAILING_ROUTE = "ops", "chat"
-CLUSTER_WITH_FLAPPING_SERVER = "c002"
+CLUSTER_WITH_FLAPPING_SERVER = "c004"
 FLAP_EVERY_MINUTES = 3
 FLAP_OF_SERVER = ((0, "follower", "down"), (58_000, "down", "not serving"), (60_000, "not serving", "follower"))
 MINUTES_PER_DAY = 1440

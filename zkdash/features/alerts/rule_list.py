@@ -20,7 +20,6 @@ from zkdash.alerts.incidents import (
     Incident,
     is_about_one_cluster,
 )
-from zkdash.alerts.outage_routes import list_clusters_without_route_for_lost
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import NO_ANSWER_S, Severity
@@ -28,6 +27,7 @@ from zkdash.common.priority import in_slices
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import SESSION_LOSS_RULES, AlertConfig, AlertingConfig
+from zkdash.config.effects import list_clusters_without_route_for_lost
 from zkdash.config.route_words import describe_route_after_name
 from zkdash.config.rules import (
     ZNODE_RULE,

@@ -453,13 +453,6 @@ def keep_with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[Applicati
     )
 
 
-def name_application(application: Application, statuses: Iterable[ApplicationStatus]) -> str:
-    """Return "Kafka", or "Kafka at /kafka/west" if there is another among the `statuses` of its cluster."""
-    others = (status.application for status in statuses if status.application.root != application.root)
-    has_namesake = any(other.type.name == application.type.name for other in others)
-    return f"{application.type.title} at {application.root}" if has_namesake else application.type.title
-
-
 def sort_worst_first(statuses: Sequence[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
     worst_first = [*Severity, None]
 

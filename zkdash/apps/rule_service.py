@@ -10,13 +10,14 @@ from functools import partial
 from itertools import product
 from typing import Any
 
-from zkdash.apps.application import ApplicationStatus, ClusterApplications, name_application
+from zkdash.apps.application import ApplicationStatus, ClusterApplications
 from zkdash.apps.changes import describe_changes, describe_phase_change, shows_all_members
 from zkdash.apps.rules import (
     APPLICATION_RULES,
     ApplicationEvidence,
     DataEvaluation,
     explain_dismissal,
+    name_application,
     to_incident_subject,
 )
 from zkdash.apps.service import ApplicationService

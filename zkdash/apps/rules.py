@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from zkdash.apps.application import name_application
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
@@ -82,6 +81,13 @@ def explain_dismissal(status: ApplicationStatus, rule: str, states: Mapping[Rule
         return ""
     dismissals = [forgotten.dismissal for forgotten in standing.forgotten if forgotten.problem.rule == rule]
     return FORGOTTEN_REASON if any(dismissal.at >= state.since for dismissal in dismissals) else ""
+
+
+def name_application(application: Application, statuses: Iterable[ApplicationStatus]) -> str:
+    """Return "Kafka", or "Kafka at /kafka/west" if there is another among the `statuses` of its cluster."""
+    others = (status.application for status in statuses if status.application.root != application.root)
+    has_namesake = any(other.type.name == application.type.name for other in others)
+    return f"{application.type.title} at {application.root}" if has_namesake else application.type.title
 
 
 def _evaluate_application(

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 
 from zkdash.access.permissions import Permissions
-from zkdash.apps.application import keep_with_problems, name_application
+from zkdash.apps.application import keep_with_problems
+from zkdash.apps.rules import name_application
 from zkdash.common.clock import now_ms
 from zkdash.config.releases import Releases
 from zkdash.ensemble.verdict import Health

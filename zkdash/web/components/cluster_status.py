@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.application import ApplicationStatus, keep_with_problems, name_application
+from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.apps.rules import name_application
 from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup

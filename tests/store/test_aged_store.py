@@ -65,6 +65,7 @@ ALLOWED_ON_PAGES = {
 }
 ALLOWED_AT_START = {
     "max(server_changes.id)": "finds each server's last state",
+    "AS cut_at": "finds where a server's newest changes begin, for the overview's lanes",
     "SELECT DISTINCT server_changes.cluster": "finds the servers that have ever served",
     "GROUP BY deliveries.": "counts the deliveries, and finds the routes that fail",
     "max(deliveries.sent_at)": "finds since when a route fails",
@@ -131,7 +132,7 @@ async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
 @pytest.mark.postgresql
 async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(postgresql):
     url = postgresql.new_database()
-    fill_stores([url], replace(AGE, flapping_days=21))
+    fill_stores([url], replace(AGE, flapping_days=21, flapping_server_days=0))
     now = now_ms()
     last_week = [ClusterPeriod(cluster, now - 7 * DAY_MS, now) for cluster in CLUSTERS[2:]]
     store = Store(url)
@@ -143,12 +144,28 @@ async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(pos
                 await store.read(outages.find_during, last_week, [outages.OutageKind.DOWNTIME]),
                 await store.read(transitions.find, CLUSTERS[2:], now - 7 * DAY_MS, now, last_before=now - 7 * DAY_MS),
                 await store.read(server_history.find_state_changes_between, FLAPPING_CLUSTER, now, now, 1),
-                (await store.read(server_failures.find_failed_servers, CLUSTERS[2:], now - 7 * DAY_MS, now)).changes,
             ]
     finally:
         await store.close()
 
     assert all(found)
+    assert list_scans(work) == []
+
+
+@pytest.mark.postgresql
+async def test_postgresql_reads_few_changes_of_a_flapping_server(postgresql):
+    url = postgresql.new_database()
+    fill_stores([url], replace(AGE, days=40, flapping_server_days=30))
+    store = Store(url)
+    await store.open()
+
+    try:
+        with count_work(url) as work:
+            failed = await store.read(server_failures.find_failed_servers, CLUSTERS, now_ms() - 7 * DAY_MS, now_ms())
+    finally:
+        await store.close()
+
+    assert 200 < len(failed.changes) < 300
     assert list_scans(work) == []
 
 

@@ -80,11 +80,12 @@ def _select_servers() -> Select[Any, Any, bool, Any]:
     is_its = (_change.cluster == servers.c.cluster) & (_change.server == servers.c.server)
     in_period = select(_change.at).where(is_its, _change.at > _SINCE, _change.at <= _UNTIL).correlate(servers)
     first_state = select(_change.now).where(is_its, _change.at <= _SINCE).order_by(_change.at.desc()).limit(1)
+    newest = in_period.order_by(_change.at.desc()).limit(1)
     has_failed = or_(
         first_state.correlate(servers).scalar_subquery().in_(_FAILING),
-        in_period.where(_change.now.in_(_FAILING)).exists(),
+        newest.where(_change.now.in_(_FAILING)).scalar_subquery().is_not(None),  # for EXISTS, PostgreSQL reads all
     )
-    cut_at = in_period.order_by(_change.at.desc()).offset(MAX_EXACT_CHANGES).limit(1).scalar_subquery()
+    cut_at = newest.offset(MAX_EXACT_CHANGES).scalar_subquery()
     query = select(servers.c.cluster, servers.c.server, has_failed.label("has_failed"), cut_at.label("cut_at"))
     return query.where(servers.c.server.is_not(None))
 

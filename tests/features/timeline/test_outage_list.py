@@ -288,7 +288,10 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
 
 
 async def test_timeline_without_rows_opens_the_fold_of_transitions(site: Site) -> None:
-    await lose(site, "a-us")
+    for change_state in (site["a-us"].drop, site["a-us"].time_out):
+        await until(lambda: now_ms() > site["a-us"].status.since)  # or the lane has no room for the state
+        change_state()
+    await site.settled()
 
     calm = await site.text("/timeline?q=eu")
     busy = await site.text("/timeline")

@@ -276,8 +276,8 @@ def _to_time(before: int, rows: Sequence[OutageRow]) -> int:
 def _build_trail(visible: Visible, row: Row, period: OutagesOfPeriod, now: int) -> Trail:
     start, end = row.started_at, row.end_as_of(now)
     if isinstance(row, DownRow):  # the session may have noticed it before or after the probes
-        times = [start, end, *(each.started_at for each in row.disconnects)]
-        start, end = min(times), max(times)
+        times = [start + 1, end, *(each.started_at for each in row.disconnects)]
+        start, end = min(times), max(times)  # + 1 leaves out an outage that it follows
     elif row.lead_up is not None:
         start = row.lead_up.start - SAME_MOMENT_MS
     return build_trail(visible, row.cluster, period.sessions[row.cluster], start, end)

@@ -15,6 +15,7 @@ from tests.support.website.site import message, message_with, running_site
 from tests.support.website.trouble import disconnect_briefly, record_servers, report_server, set_servers
 from zkdash.access.permissions import Role
 from zkdash.access.policies import CURRENT_EDITION, FOURTH_EDITION
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Severity
 from zkdash.features.timeline import outage_list
 
@@ -64,6 +65,18 @@ async def test_dead_server_arrives_live_with_its_row_and_who_was_notified(site):
     page = await site.text("/timeline")
     assert 'href="/alerts/incidents/1">Open alert' in page
     assert "lane__incident" not in page
+
+
+async def test_pane_has_an_open_alert_at_once_and_a_row_only_vouches_for_the_time_range(site):
+    await stop_server(site)
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
+    next_second = (now_ms() // 1000 + 1) * 1000
+    await until(lambda: now_ms() > next_second + 1)
+
+    text = await read(site, f"/timeline?range=own&from={format_iso_time(next_second)}")
+
+    assert "Open alert" in text
+    assert "CONNECTED in this time range" in text
 
 
 async def test_disconnect_at_the_failure_is_in_its_row_and_keeps_its_link(site):

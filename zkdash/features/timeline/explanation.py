@@ -101,7 +101,8 @@ async def _read_alerts(visible: Visible, cluster: str, time: Period, rules: tupl
 
 def _is_about(alert: Incident, time: Period) -> bool:
     if alert.rule in (SERVER_DOWN, QUORUM_AT_RISK):
-        return alert.began_at < time.end and (alert.resolved_at or time.end) > time.start + SAME_MOMENT_MS / 2
+        is_of_earlier_failure = alert.resolved_at is not None and alert.resolved_at <= time.start + SAME_MOMENT_MS / 2
+        return alert.began_at < time.end and not is_of_earlier_failure
     is_late_rule = alert.rule not in (NO_LEADER, SUSPENDED)
     return time.start - SAME_MOMENT_MS <= alert.began_at < time.end + (_FIRES_WITHIN_MS if is_late_rule else 0)
 

@@ -35,7 +35,7 @@ from zkdash.store import Store, deliveries, outages, prune, server_failures, ser
 from zkdash.store.access import prune_audit_entries
 from zkdash.store.periods import ClusterPeriod
 
-AGE = Age(clusters=30, days=401, flapping_days=4, flapping_server_days=4, failing_receiver_days=3, has_metrics=False)
+AGE = Age(clusters=30, days=401, flapping_days=4, failing_receiver_days=3, has_metrics=False)
 CLUSTERS = [name_cluster(number) for number in range(AGE.clusters)]
 SERVER = "zk1.example:2181"
 NEED_A_REAL_SERVER = re.compile(r"/(znodes|tree|usage|count|holder|watchers|clients|export|apps|next)")
@@ -65,7 +65,6 @@ ALLOWED_ON_PAGES = {
 }
 ALLOWED_AT_START = {
     "max(server_changes.id)": "finds each server's last state",
-    "AS cut_at": "finds where a server's newest changes begin, for the overview's lanes",
     "SELECT DISTINCT server_changes.cluster": "finds the servers that have ever served",
     "GROUP BY deliveries.": "counts the deliveries, and finds the routes that fail",
     "max(deliveries.sent_at)": "finds since when a route fails",
@@ -132,7 +131,7 @@ async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
 @pytest.mark.postgresql
 async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(postgresql):
     url = postgresql.new_database()
-    fill_stores([url], replace(AGE, flapping_days=21, flapping_server_days=0))
+    fill_stores([url], replace(AGE, flapping_days=21))
     now = now_ms()
     last_week = [ClusterPeriod(cluster, now - 7 * DAY_MS, now) for cluster in CLUSTERS[2:]]
     store = Store(url)

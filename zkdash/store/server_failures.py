@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
-from sqlalchemy import CTE, BigInteger, ColumnElement, Select, Text, bindparam, cast, func, literal_column, or_, select
+from sqlalchemy import CTE, BigInteger, ColumnElement, Select, Text, cast, func, literal_column, or_, select
 
 from zkdash.store.queries import ItemAt, fetch, select_ids_for_each, to_parameter_table
 from zkdash.store.rows import Row
@@ -23,8 +23,6 @@ _ABSENT = ("down", "silent", "closes connections", "not reachable")
 _FAILING = (*_ABSENT, "not serving", "read-only")
 
 _change = server_changes.c
-_SINCE = bindparam("since", type_=BigInteger)
-_UNTIL = bindparam("until", type_=BigInteger)
 
 
 class FailedServers(NamedTuple):
@@ -50,10 +48,13 @@ async def find_failed_servers(
     connection: Connection, clusters: Collection[str], since: int, until: int
 ) -> FailedServers:
     """Return the changes of the servers that were failing at some time of a period, in clusters that have several."""
-    parameters = {"clusters": json.dumps(list(clusters)), "since": since, "until": until}
-    servers = await fetch(connection, _select_servers(), parameters)
+    servers = await fetch(connection, _select_servers(), {"clusters": json.dumps(list(clusters))})
     server_counts = Counter(row["cluster"] for row in servers)
-    failed = [row for row in servers if row["has_failed"] and server_counts[row["cluster"]] > 1]
+    members = [
+        _Slot(row["cluster"], row["server"], since, until) for row in servers if server_counts[row["cluster"]] > 1
+    ]
+    rows = await fetch(connection, _select_failures(), {"members": json.dumps(members)}) if members else []
+    failed = [row for row in rows if row["has_failed"]]
     if not failed:
         return FailedServers((), {}, server_counts)
 
@@ -74,30 +75,31 @@ def _split(slot: _Slot, length_ms: int) -> Iterator[_Slot]:
 
 
 @cache  # building them takes longer than running them
-def _select_servers() -> Select[Any, Any, bool, Any]:
-    """Select each `cluster` and `server`, whether it `has_failed`, and the `cut_at` before its newest changes."""
-    servers = _list_servers()
-    is_its = (_change.cluster == servers.c.cluster) & (_change.server == servers.c.server)
-    in_period = select(_change.at).where(is_its, _change.at > _SINCE, _change.at <= _UNTIL).correlate(servers)
-    first_state = select(_change.now).where(is_its, _change.at <= _SINCE).order_by(_change.at.desc()).limit(1)
-    newest = in_period.order_by(_change.at.desc()).limit(1)
-    has_failed = or_(
-        first_state.correlate(servers).scalar_subquery().in_(_FAILING),
-        newest.where(_change.now.in_(_FAILING)).scalar_subquery().is_not(None),  # for EXISTS, PostgreSQL reads all
-    )
-    cut_at = newest.offset(MAX_EXACT_CHANGES).scalar_subquery()
-    query = select(servers.c.cluster, servers.c.server, has_failed.label("has_failed"), cut_at.label("cut_at"))
-    return query.where(servers.c.server.is_not(None))
-
-
-def _list_servers() -> CTE:
-    """Jump through the index from each server to the next. Each cluster ends with the server NULL."""
+def _select_servers() -> Select[Any, Any]:
+    """Jump through the index from each server to the next, and select its `cluster` and `server`."""
     clusters = to_parameter_table("clusters")
     lowest = select(func.min(_change.server)).correlate_except(server_changes)
     first = lowest.where(_change.cluster == clusters.c.value).scalar_subquery()
     found = select(cast(clusters.c.value, Text).label("cluster"), first.label("server")).cte("servers", recursive=True)
     following = lowest.where(_change.cluster == found.c.cluster, _change.server > found.c.server).scalar_subquery()
-    return found.union_all(select(found.c.cluster, following).where(found.c.server.is_not(None)))
+    found = found.union_all(select(found.c.cluster, following).where(found.c.server.is_not(None)))
+    return select(found.c.cluster, found.c.server).where(found.c.server.is_not(None))
+
+
+@cache
+def _select_failures() -> Select[Any, Any, bool, Any]:
+    """Select for the server of each slot whether it `has_failed`, and the `cut_at` before its newest changes."""
+    slots = _to_slots("members")
+    is_its = (_change.cluster == slots.c.cluster) & (_change.server == slots.c.server)
+    last = select(_change.at).where(is_its).order_by(_change.at.desc()).limit(1).correlate(slots)
+    first_state = last.with_only_columns(_change.now).where(_change.at <= slots.c.since)
+    newest = last.where(_change.at > slots.c.since, _change.at <= slots.c.until)
+    has_failed = or_(
+        first_state.scalar_subquery().in_(_FAILING),
+        newest.where(_change.now.in_(_FAILING)).scalar_subquery().is_not(None),  # for EXISTS, PostgreSQL reads all
+    )
+    cut_at = newest.offset(MAX_EXACT_CHANGES).scalar_subquery()
+    return select(slots.c.cluster, slots.c.server, has_failed.label("has_failed"), cut_at.label("cut_at"))
 
 
 @cache

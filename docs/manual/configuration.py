@@ -27,8 +27,8 @@ HEAD = """\
 #
 # Indented lines continue a value. Instead of yes and no you can write true and false, on and off, or 1 and 0. $NAME
 # and ${NAME} are environment variables, $THIS_DIR is the directory of this file, and ${section:key} is another value
-# of it. docs/reference/configuration.md explains comments, quotes and lists. This file is generated from
-# the options in zkdash/config.
+# of it. docs/reference/configuration.md explains comments, quotes and lists. You can have any number of the sections
+# with a NAME. This file is generated from the options in zkdash/config.
 #
 """
 SECTION_TEXTS = {
@@ -36,18 +36,14 @@ SECTION_TEXTS = {
     "web": "The web server.",
     "access": "How users sign in. See docs/guides/access.md.",
     "grant:NAME": (
-        "Permissions for signed-in users; use as many sections as you like. If several grants match "
-        "a user, the highest role applies, and anything that one of them denies is denied. See "
-        "docs/guides/access.md."
+        "Permissions for signed-in users. If several grants match a user, the highest role applies, and anything that "
+        "one of them denies is denied. See docs/guides/access.md."
     ),
     "sharing": "Links to a single view for people who don't sign in. See docs/guides/sharing.md.",
-    "view:NAME": (
-        "A team view at /s/SECRET, without an owner or an expiry; use as many sections as you like. See "
-        "docs/guides/sharing.md."
-    ),
+    "view:NAME": "A team view at /s/SECRET, without an owner or an expiry. See docs/guides/sharing.md.",
     "status:NAME": (
-        "A status page at /status/NAME for people outside the team; use as many sections as you like. It "
-        "shows the state of clusters without paths, addresses and reasons."
+        "A status page at /status/NAME for people outside the team. It shows the state of clusters without paths, "
+        "addresses and reasons."
     ),
     "masking": (
         "Secrets that are masked in znode data, wherever zkdash shows or exports it. See docs/reference/masking.md."
@@ -63,18 +59,14 @@ SECTION_TEXTS = {
         "zookeeper. If no servers are set anywhere, they are taken from $ASAB_ZOOKEEPER_SERVERS."
     ),
     "zookeeper:NAME": (
-        "A cluster to watch; use as many sections as you like. NAME consists of letters, digits, - _ and . "
-        "and identifies the cluster on the pages and in the API. The section has the same options as "
-        "[zookeeper]."
+        "A cluster to watch, with the same options as [zookeeper]. NAME consists of letters, digits, - _ and . and "
+        "identifies the cluster on the pages and in the API."
     ),
-    "alert:NAME": (
-        "Who is notified when a cluster has a problem and when it resolves; use as many sections as you like."
-        " See docs/guides/alerts.md."
-    ),
+    "alert:NAME": "Who is notified when a cluster has a problem and when it resolves. See docs/guides/alerts.md.",
     "alerts": "Settings for all alerts.",
     "silence:NAME": (
-        "Suppresses notifications for a while, such as during maintenance; use as many sections as you like. "
-        "You can also create silences on the pages and through the API."
+        "Suppresses notifications for a while, such as during maintenance. You can also create silences on the pages "
+        "and through the API."
     ),
     "rules": (
         "Monitoring rules for what the servers report. Each is off, or LIMIT for DURATION: it fires when the "
@@ -83,12 +75,12 @@ SECTION_TEXTS = {
         "in it, it's for those clusters, and may have any name."
     ),
     "rule:NAME": (
-        "An alert about znodes: one that is missing, has too few children, or is too old; use as many "
-        "sections as you like. See docs/guides/change-rules.md."
+        "An alert about znodes: one that is missing, has too few children, or is too old. See "
+        "docs/guides/change-rules.md."
     ),
     "files:NAME": (
-        "The snapshots and transaction logs of a ZooKeeper server, which users can open at any point in time; use as "
-        "many sections as you like. See docs/guides/files.md."
+        "The snapshots and transaction logs of a ZooKeeper server, which users can open at any point in time. See "
+        "docs/guides/files.md."
     ),
     "logging": "zkdash's own log.",
     "logging:console": "Logging to stderr.",

@@ -14,6 +14,7 @@ from docs.manual.markdown import code, from_plain_text, table
 from docs.manual.rules import describe_rules
 from tests.support.website.routes import ROUTES
 from zkdash.access.permissions import RequiredRole
+from zkdash.common.words import capitalise
 from zkdash.config.alerts import notifier_types
 from zkdash.config.options import Option
 from zkdash.config.sections import SECTIONS
@@ -32,21 +33,35 @@ def describe_options() -> str:
         if name == "rules":
             blocks.append("[Rules](rules.md#all-rules) lists them with their defaults.")
         else:
-            blocks.append(_options_table(section.options))
+            blocks.append(_options_table(_list_option_rows(section.options)))
         if name == ALERT:
             blocks += _describe_notifier_options()
     return "\n\n".join(block for block in blocks if block)
 
 
 def _describe_notifier_options() -> Iterator[str]:
+    """If most options of a type are those of an earlier one, they are only described there."""
+    rows_by_type: dict[str, list[tuple[str, ...]]] = {}
     for kind in notifier_types().values():
+        rows = _list_option_rows(kind.options)
+        shared_by_type = {name: [row for row in rows if row in earlier] for name, earlier in rows_by_type.items()}
+        model, shared = max(shared_by_type.items(), key=lambda item: len(item[1]), default=("", []))
+        if len(shared) <= len(rows) / 2:
+            shared = []
+        rows_by_type[kind.name] = own = [row for row in rows if row not in shared]
+
         yield f"### `type = {kind.name}`"
-        yield from_plain_text(f"The receiver: {kind.words}")
-        yield _options_table(kind.options)
+        yield from_plain_text(capitalise(kind.words))
+        yield _options_table(own)
+        if shared:
+            yield f"As for [`{model}`](#type--{model}): {', '.join(keys for keys, *_ in shared)}."
 
 
-def _options_table(options: Iterable[Option]) -> str:
-    rows = [_option_row(option) for option in options if words_of(option)]
+def _list_option_rows(options: Iterable[Option]) -> list[tuple[str, ...]]:
+    return [_option_row(option) for option in options if words_of(option)]
+
+
+def _options_table(rows: list[tuple[str, ...]]) -> str:
     return table(("option", "default", "meaning"), rows) if rows else ""
 
 
@@ -58,20 +73,20 @@ def _option_row(option: Option) -> tuple[str, ...]:
 def describe_commands() -> str:
     blocks = []
     for parser in everyone(whole()):
-        rows = [_argument_row(action) for action in parser._actions if action.help and action.dest != "help"]
-        if rows:
+        arguments = [_name_argument(action) for action in parser._actions if action.help and action.dest != "help"]
+        if arguments:
             description = from_plain_text(parser.description or "")
-            blocks += [f"## `{parser.prog}`", description, table(("argument", "meaning"), rows)]
+            blocks += [f"## `{parser.prog}`", description, f"Arguments: {', '.join(arguments)}"]
     return "\n\n".join(blocks)
 
 
-def _argument_row(action: argparse.Action) -> tuple[str, ...]:
+def _name_argument(action: argparse.Action) -> str:
     value = ""
     if action.choices:
         value = "|".join(action.choices)
     elif action.nargs != 0:
         value = str(action.metavar or action.dest.upper())
-    return code(f"{', '.join(action.option_strings)} {value}"), from_plain_text(action.help or "")
+    return code(" ".join([*action.option_strings[:1], value]))
 
 
 def describe_metrics() -> str:

@@ -90,8 +90,8 @@ class WebConfig:
     hosts: tuple[str, ...] = option("hosts", "", values.host_names)
     """Host names and addresses, without a port, that browsers use to reach zkdash, separated by commas. The host of
     public_url is always included. Other names are refused, so that no website can read zkdash under a name of its own
-    (DNS rebinding). If the list is empty, zkdash accepts localhost, and if it listens on other addresses, to every
-    IP address, every name without a dot, and Kubernetes' NAME.NAMESPACE.svc[.cluster.local]; with sign-in, to all
+    (DNS rebinding). If the list is empty, zkdash accepts localhost, and if it listens on other addresses, every
+    IP address, every name without a dot, and Kubernetes' NAME.NAMESPACE.svc[.cluster.local]; with sign-in, all
     names."""
     without_sign_in: str = option("without_sign_in", "", _parse_without_sign_in)
     """What visitors may do without sign-in, if zkdash listens on an address that other machines can reach. anyone may

@@ -48,6 +48,11 @@ def test_every_link_leads_to_a_file_and_its_heading(page: Path) -> None:
     assert broken == []
 
 
+def test_manual_does_not_link_to_the_changelog() -> None:
+    """/help doesn't serve it, and its anchors, such as #security, lead elsewhere after each release."""
+    assert [page.name for page in MANUAL if re.search(r"\]\([^)]*CHANGELOG\.md", page.read_text())] == []
+
+
 @pytest.mark.parametrize("page", reference.GENERATORS, ids=lambda page: page.stem)
 def test_generated_tables_are_current(page: Path) -> None:
     assert page.read_text() == reference.generate_page(page), "run make fmt"

@@ -9,7 +9,6 @@ import os
 import signal
 import sys
 import tempfile
-import time
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection
@@ -18,7 +17,11 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.changes.record import Run
+
 WORKERS = 3
+PYTEST = "pytest"
+"""Stands in for the name of a test if pytest itself fails."""
 PATIENCE_S = 6.0
 """Replaces the deadline of tests/support/deadlines.py, because many mutants make a test wait in vain."""
 LIBRARIES = [
@@ -26,7 +29,14 @@ LIBRARIES = [
     *("hypothesis.stateful", "jinja2", "jsonschema", "kazoo.client", "markdown_it", "playwright.sync_api"),
     *("prometheus_client", "sqlalchemy.dialects.postgresql", "sqlalchemy.ext.asyncio", "yaml"),
 ]
-OPTIONS = ["-m", "not long or only_pushes", "-p", "no:xdist", "-W", "ignore::pytest.PytestAssertRewriteWarning"]
+OPTIONS = [
+    "-m",
+    "not (realtime or alone or postgresql)",
+    "-p",
+    "no:xdist",
+    "-W",
+    "ignore::pytest.PytestAssertRewriteWarning",
+]
 
 FORKS = multiprocessing.get_context("forkserver")
 FORKS.set_forkserver_preload([*LIBRARIES, __name__])
@@ -37,27 +47,25 @@ class Result:
     """How one test went."""
 
     test: str
-    needs_server: bool = False
-    seconds: float = 0.0
-    reached: list[int] = field(default_factory=list)
-    """The numbers of the mutants whose probes it ran."""
+    reached: set[int] = field(default_factory=set)
+    """The numbers of the mutants whose probes it has marked."""
     failure: str = ""
 
 
-async def run_tests(copy: Path, files: Sequence[str], chosen: Sequence[Result] = ()) -> list[Result]:
-    """Run all tests of the files, or only the chosen ones until the first fails. No process is left afterwards."""
+async def run_tests(copy: Path, runs: Sequence[Run], *, until_failure: bool) -> list[Result]:
+    """Run these tests, or only until the first fails. No process is left afterwards."""
+    seconds_by_test = {run.test: run.seconds for run in runs}
     ours, theirs = FORKS.Pipe()
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as temporary, ours:
-        process = FORKS.Process(target=run_pytest, args=(copy, temporary, files, chosen, theirs))
+        process = FORKS.Process(target=run_pytest, args=(copy, temporary, seconds_by_test, until_failure, theirs))
         process.start()
         theirs.close()
-        deadline_s = 60 + 3 * sum(result.seconds for result in chosen) if chosen else None
         try:
-            if await asyncio.to_thread(ours.poll, deadline_s):
+            if await asyncio.to_thread(ours.poll, 60 + 3 * sum(seconds_by_test.values())):
                 return ours.recv()
-            return [Result("pytest", failure="hangs")]
+            return [Result(PYTEST, failure="hangs")]
         except EOFError:
-            return [Result("pytest", failure="crashed")]
+            return [Result(PYTEST, failure="crashed")]
         finally:
             kill_with_children(process.pid)
             process.join()
@@ -72,7 +80,9 @@ def kill_with_children(pid: int) -> None:
                 process.kill()
 
 
-def run_pytest(copy: Path, temporary: str, files: Sequence[str], chosen: Sequence[Result], parent: Connection) -> None:
+def run_pytest(
+    copy: Path, temporary: str, seconds_by_test: dict[str, float], until_failure: bool, parent: Connection
+) -> None:
     """Make this process and its children import the copy instead of the working tree, and run the tests."""
     sys.path[:] = [str(copy), *(entry for entry in sys.path if not Path(entry, "zkdash").is_dir())]
     for name in [name for name in sys.modules if name.startswith("tests") and name != __name__]:
@@ -90,65 +100,60 @@ def run_pytest(copy: Path, temporary: str, files: Sequence[str], chosen: Sequenc
     from tests.support import deadlines
 
     deadlines.PATIENCE_S = PATIENCE_S
-    recorder = Recorder(chosen, parent)
-    status = pytest.main([*OPTIONS, "--tb=line", *files], plugins=[recorder])
+    recorder = Recorder(seconds_by_test, parent, until_failure=until_failure)
+    status = pytest.main([*OPTIONS, "--tb=line", *recorder.files], plugins=[recorder])
     if status not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.NO_TESTS_COLLECTED):
-        recorder.results.append(Result("pytest", failure=f"can't load the tests: see {copy}/pytest.log"))
+        recorder.results.append(Result(PYTEST, failure=f"can't load the tests: see {copy}/pytest.log"))
     recorder.finish()
 
 
 class Recorder:
     """A plugin of pytest that collects a Result for each test."""
 
-    def __init__(self, chosen: Sequence[Result], parent: Connection) -> None:
-        from tests.mutants.probes import REACHED
+    def __init__(self, seconds_by_test: dict[str, float], parent: Connection, *, until_failure: bool) -> None:
+        from tests.mutants.probes import open_marks
 
         self.results: list[Result] = []
-        self._chosen = {result.test: result for result in chosen}
+        self.files = list(dict.fromkeys(test.partition("::")[0] for test in seconds_by_test))
+        self._seconds_by_test = seconds_by_test
+        self._until_failure = until_failure
         self._parent = parent
-        self._probes = REACHED
+        self._probes = open_marks()
         self._reached_by_fixture: dict[str, set[int]] = {}
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         """Keep the chosen tests, with short deadlines. Those of a file stay together, since they share fixtures."""
-        if not self._chosen:
-            return
-        files = [test.partition("::")[0] for test in self._chosen]
-        items[:] = [item for item in items if item.nodeid in self._chosen]
-        items.sort(key=lambda item: files.index(item.nodeid.partition("::")[0]))
+        items[:] = [item for item in items if item.nodeid in self._seconds_by_test]
+        items.sort(key=lambda item: self.files.index(item.nodeid.partition("::")[0]))
         for item in items:
-            deadline_s = 5 * PATIENCE_S + 3 * self._chosen[item.nodeid].seconds
+            deadline_s = 5 * PATIENCE_S + 3 * self._seconds_by_test[item.nodeid]
             item.add_marker(pytest.mark.timeout(deadline_s), append=False)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Function) -> Generator[None, object, object]:
-        needs_server = any(mark.name in ("zookeeper", "browser") for mark in item.iter_markers())
-        result = Result(item.nodeid, needs_server)
+        result = Result(item.nodeid)
         self.results.append(result)
         self._probes[:] = bytes(len(self._probes))
 
         outcome = yield
 
         by_fixtures = [self._reached_by_fixture.get(name, set()) for name in item.fixturenames]
-        result.reached = sorted(self._read_probes().union(*by_fixtures))
+        result.reached = self._read_probes().union(*by_fixtures)
         return outcome
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef) -> Generator[None, object, object]:
-        """What a shared fixture runs counts for all tests that use it. Its time counts for none."""
-        before, began = self._read_probes(), time.monotonic()
+        """What a shared fixture runs counts for all tests that use it."""
+        before = self._read_probes()
         value = yield
-        if fixturedef.scope != "function":
-            self.results[-1].seconds -= time.monotonic() - began
         self._reached_by_fixture[fixturedef.argname] = self._read_probes() - before
         return value
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self.results[-1].seconds += report.duration
         if report.failed:
             self.results[-1].failure = report.longreprtext.strip().rpartition("\n")[2][:200] or "failed"
-            if self._chosen:
+            if self._until_failure:
                 self.finish()
 
     def finish(self) -> None:

@@ -74,6 +74,7 @@ def running(tmp_path):
 async def test_route_differs_only_if_its_secret_has_changed(running, notifier):
     options = {"command": "command = true\nenvironment_file = key", "asab": "[asab:alert:opsgenie]\napi_key = k"}
     sections = f"[alert:b]\ntype = {notifier}\n{options.get(notifier, 'url_file = key')}\n{SECTIONS}"
+    assert notifier in URL_BY_TYPE or notifier in options, f"add a URL of type {notifier} to URL_BY_TYPE"
     secret = URL_BY_TYPE.get(notifier, "TOKEN={}")
     running.write(key=secret.format("first"))
     route = running.load(sections).alerts[0]

@@ -11,6 +11,7 @@ from zkdash.common.events import Severity
 from zkdash.features.overview.counts import WORD_BY_STATE, choose_state, count_clusters, summarize_counts
 from zkdash.rules.rule import Impact
 from zkdash.status.model import Level, Problem
+from zkdash.status.wording import name_problem
 
 HEALTHY, AT_RISK = ("fine", "healthy"), ("is-at-risk", "at risk")
 
@@ -36,7 +37,15 @@ def test_filter_has_a_state_for_every_problem_of_a_reachable_cluster(level):
     for problem in (*own, Problem.APPLICATION, Problem.ALERT, Problem.FLAPPING):
         for impact in Impact:
             condition = SimpleNamespace(level=level, problem=problem, impact=impact, is_lost_unplanned=False)
-            assert choose_state(condition) in WORD_BY_STATE
+            assert WORD_BY_STATE[choose_state(condition)] == name_problem(condition)
+
+
+def test_released_states_stay_because_they_are_in_bookmarks():
+    assert list(WORD_BY_STATE) == [
+        *("lost", "is-unavailable", "is-writes-stalled", "is-data-loss", "is-application-problem", "is-at-risk"),
+        *("is-degraded", "is-disconnected", "is-path-not-found", "is-critical-alert", "is-warning-alert"),
+        *("is-flapping", "connecting", "unknown", "maintenance", "fine"),
+    ]
 
 
 @pytest.mark.usefixtures("sqlite_without_thread")

@@ -5,22 +5,46 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from zkdash.status.model import ClusterCondition
-from zkdash.status.wording import name_level, name_problem
+from zkdash.rules.rule import Impact
+from zkdash.status.model import ClusterCondition, Problem
+from zkdash.status.wording import name_level
 
-_WORDS_OF_REACHABLE_CLUSTERS = (
-    "unavailable",
-    "writes stalled",
-    "data loss",
-    "application problem",
-    "at risk",
-    "degraded",
-    "disconnected",
-    "path not found",
-    "critical alert",
-    "warning alert",
-    "flapping",
-)
+WORD_BY_STATE = {
+    "lost": "unavailable",
+    "is-unavailable": "unavailable",
+    "is-writes-stalled": "writes stalled",
+    "is-data-loss": "data loss",
+    "is-application-problem": "application problem",
+    "is-at-risk": "at risk",
+    "is-degraded": "degraded",
+    "is-disconnected": "disconnected",
+    "is-path-not-found": "path not found",
+    "is-critical-alert": "critical alert",
+    "is-warning-alert": "warning alert",
+    "is-flapping": "flapping",
+    "connecting": "connecting",
+    "unknown": "unknown",
+    "maintenance": "maintenance",
+    "fine": "healthy",
+}
+"""The states of the filter, worst first, each with the word for its clusters if their cards differ.
+
+The states are in bookmarks, so they never change. Without "is-", "at-risk" and "degraded" have a wider meaning.
+"""
+_STATE_BY_PROBLEM = {
+    Problem.APPLICATION: "is-application-problem",
+    Problem.AT_RISK: "is-at-risk",
+    Problem.DEGRADED: "is-degraded",
+    Problem.DISCONNECTED: "is-disconnected",
+    Problem.PATH_NOT_FOUND: "is-path-not-found",
+    Problem.FLAPPING: "is-flapping",
+}
+_STATE_BY_IMPACT_OF_ALERT = {
+    Impact.UNAVAILABLE: "is-unavailable",
+    Impact.NO_WRITES: "is-writes-stalled",
+    Impact.DATA_LOST: "is-data-loss",
+    Impact.APP_UNAVAILABLE: "is-application-problem",
+}
 _PLURALS = {
     "data loss": "data losses",
     "application problem": "application problems",
@@ -28,22 +52,6 @@ _PLURALS = {
     "warning alert": "warning alerts",
 }
 SEVERITY_STATES = ("critical", "warning")
-
-
-def _to_state(word: str) -> str:
-    """Without the prefix, "at-risk" and "degraded" are released values with a wider meaning."""
-    return f"is-{word.replace(' ', '-')}"
-
-
-WORD_BY_STATE = {
-    "lost": "unavailable",
-    **{_to_state(word): word for word in _WORDS_OF_REACHABLE_CLUSTERS},
-    "connecting": "connecting",
-    "unknown": "unknown",
-    "maintenance": "maintenance",
-    "fine": "healthy",
-}
-"""The states of the filter as in URLs, worst first, each with the word for its clusters if their cards differ."""
 
 
 class Count(NamedTuple):
@@ -61,7 +69,12 @@ class Count(NamedTuple):
 def choose_state(condition: ClusterCondition) -> str:
     """Return a key of WORD_BY_STATE."""
     level = name_level(condition)
-    return _to_state(name_problem(condition)) if level in SEVERITY_STATES else level
+    if level not in SEVERITY_STATES:
+        return level
+    if condition.problem is not Problem.ALERT:
+        return _STATE_BY_PROBLEM.get(condition.problem, level)
+    without_impact = "is-critical-alert" if level == "critical" else "is-warning-alert"
+    return _STATE_BY_IMPACT_OF_ALERT.get(condition.impact, without_impact)
 
 
 def count_clusters(states_and_words: Iterable[tuple[str, str]]) -> Mapping[str, Count]:

@@ -78,7 +78,7 @@ async def test_value_that_could_not_be_masked_for_a_moment_is_read_again(monkeyp
         assert b"plain words" in (await read(cluster, remembered)).znodes["/jobs/a"].value
 
 
-@pytest.mark.parametrize("change", ["deleted", "denied", "shrunk"])
+@pytest.mark.parametrize("change", ["deleted", "denied", "admin only", "shrunk"])
 async def test_remembered_value_is_forgotten_when_its_znode_no_longer_has_it(change):
     async with cluster_with({"/jobs": b"", "/jobs/a": LARGE}) as (server, cluster):
         remembered = LargeValues()
@@ -88,6 +88,8 @@ async def test_remembered_value_is_forgotten_when_its_znode_no_longer_has_it(cha
             server.names["/jobs"].clear()
         elif change == "denied":
             server.denied = {"/jobs/a"}
+        elif change == "admin only":
+            server.admin_only = {"/jobs/a"}
         else:
             server.put("/jobs/a", b"ok")
 

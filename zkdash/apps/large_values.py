@@ -80,7 +80,7 @@ class LargeValues:
             self._znodes_by_path[path] = _LargeZnode(stat, compressed, list_applied_rules(value))
 
     async def restore_unchanged(self, stats: Mapping[str, ZnodeStat]) -> dict[str, Znode]:
-        """Return the znodes with these current stats whose values are known, and whose ACLs haven't changed."""
+        """Return the znodes with these current stats whose values are known. Reading a stat has checked the ACL."""
         unchanged = {}
         for path, stat in stats.items():
             known = self._znodes_by_path.get(path)
@@ -98,7 +98,7 @@ def _count_free_bytes() -> int:
 
 
 def _get_version(stat: ZnodeStat) -> tuple[int, ...]:
-    return stat.czxid, stat.mzxid, stat.mtime, stat.aversion  # a rebuilt ensemble uses the same zxids again
+    return stat.czxid, stat.mzxid, stat.mtime  # a rebuilt ensemble uses the same zxids again
 
 
 def _compress_while_they_fit(znodes: Mapping[str, tuple[bytes | None, ZnodeStat]], room_bytes: int) -> dict[str, bytes]:

@@ -17,14 +17,17 @@ from tests.support.services.logs import logged
 from tests.support.services.past import to
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
+from zkdash.alerts import muting
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState, new_delivery
 from zkdash.alerts.hook_retries import Run, Situation, apply_failed_run, decide_run
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.hook_situations import read_situation
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.command import CommandSettings
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.events import Cause, Severity
 from zkdash.config.alerts import AlertConfig
+from zkdash.store import schema
 
 ON_LOST = frozenset({"LOST"})
 ON_BOTH = frozenset({"LOST", "RECOVERED"})
@@ -182,6 +185,24 @@ async def test_retries_wait_during_a_silence_also_without_the_database(store):
             await wait(services, 15)
 
     assert script.runs == ["firing", "firing"]
+
+
+@ONE_ENGINE
+async def test_silence_that_only_mutes_another_route_does_not_pause_the_retries(store):
+    script = Script(FAILS)
+    async with alerting(store, Clock(), script.route(), Inbox().route("chat")) as services:
+        await services.observe(lost("a"))
+        delivery = await find_delivery(services)
+        await store.write(mute_route, "chat")
+        assert not (await store.read(read_situation, delivery, (), ClusterLookup())).silenced_ids
+        await store.write(mute_route, "hook")
+        assert (await store.read(read_situation, delivery, (), ClusterLookup())).silenced_ids
+
+
+async def mute_route(connection, name):
+    """As a silence does that covers only this route's paths of an ensemble."""
+    table = schema.notifications
+    await connection.execute(table.update().where(table.c.route == name).values(muted=muting.SILENCED))
 
 
 @ONE_ENGINE

@@ -55,6 +55,15 @@ def test_only_people_get_further_znodes_collected(kind, seconds):
     assert sum(len(incidents) for *_, incidents in story.told) == 5
 
 
+def test_resolved_znodes_do_not_delay_further_ones():
+    story = Story(to(type="teams")).regain("a")
+    for second in (0, 40, 80):
+        story.at(second).see(znode(second))
+    story.at(90).see(znode(0, fires=False), znode(40, fires=False))
+    story.at(120).see(znode(120)).at(1000)
+    assert [second for second, kind in story.kinds if kind == "firing"] == [0, 40, 80, 120]
+
+
 @ONE_ENGINE
 async def test_texts_count_znodes_and_say_if_others_are_still_firing(store):
     chat = Inbox()

@@ -254,6 +254,8 @@ def test_severity_that_a_warning_offers_changes_nothing_for_the_route(load, on):
         "[masking] | enabled = no | fields =",
         f"{KAFKA} | [zookeeper:other] | servers = zk2 | [masking] | paths = /kafka/a",
         f"{KAFKA} | [masking] | paths = /kafkaesque",
+        f"{KAFKA} | [zookeeper:all] | servers = zk1 | {DENIAL} | users = * | clusters = all | paths = /kafka/a",
+        f"{KAFKA} | {GRANT} | users = * | paths = /kafka/a",
         f"{DENIAL} | users = * | groups = ops | paths = /a",
         f"{DENIAL} | users = eve | {VIEW}",
         f"{DENIAL} | groups = ext | clusters = prod | paths = /a | {VIEW} | paths = /",

@@ -1,6 +1,7 @@
 """An alert's page begins with the card of its failure, and covers its whole problem."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -16,10 +17,12 @@ from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.spans import HOUR_MS
+from zkdash.config.windows import parse_windows
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.features.alerts.alert_card import find_path_to_open
 from zkdash.store import server_history
 from zkdash.store.rows import to_row
+from zkdash.web.components.silenced import is_outage_sent
 
 pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 AT_RISK, SERVER_DOWN = 1, 2
@@ -106,6 +109,10 @@ async def test_silenced_card_promises_only_what_is_true_of_outages(site, matcher
     assert "by ada: “disk”" in card
     assert ("You'll still be notified if quorum is lost" in card) is spares_outages
     assert "Acknowledge" not in card
+
+    routes = [replace(each, hours=parse_windows("09:00-17:00 UTC")) for each in site.platform.config.alerts]
+    site.platform.config = replace(site.platform.config, alerts=tuple(routes))
+    assert not is_outage_sent(site.platform, "a"), "an outage may begin outside these hours"
 
 
 async def test_second_failure_and_the_first_each_show_their_own_notifications(site):

@@ -55,6 +55,7 @@ ZK2_RESTARTED = alert("restarted", "zk2:2181", INFO)
         pytest.param([BROKER], [], [BROKER], [KAFKA_OUT, replace(BROKER, subject="kafka /b")], id="application"),
         pytest.param([KAFKA_WARNING], [], [KAFKA_WARNING], [KAFKA_OUT], id="application may go down"),
         pytest.param([BROKER, KAFKA_OUT], [], [BROKER, KAFKA_OUT], [ZK1], id="application is down"),
+        pytest.param([BROKER, KAFKA_OUT], [BROKER], [BROKER], [KAFKA_OUT], id="lesser alert of an application"),
         pytest.param([LEASE], [], [LEASE], [replace(LEASE, subject="lease /b")], id="znode"),
         pytest.param([replace(OUTAGES[0], firing=False), ZK1], [], [ZK1], [], id="between flapping outages"),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -236,6 +237,7 @@ async def test_maintenance_without_an_end_names_none(site: Site, window: str) ->
 
     assert "Until further notice" in await read_section(site, "now")
     assert "Ends" not in (await read_feed(site))[0]["content"]
+    assert json.loads(await site.text("/status/shop/status.json"))["maintenance"][0]["ends_at"] is None
 
 
 @pytest.mark.parametrize(

@@ -37,6 +37,11 @@ def test_recovery_names_a_server_that_is_still_frozen():
     assert "127.0.0.13:2181 isn't responding" in outcome.chat[-1].data["text"]
 
 
+def test_recovery_names_a_server_that_was_frozen_when_zkdash_started():
+    outcome = play_and_judge(write("freeze 1 2", 25, "restart 2", 21, "start 2", 15))
+    assert "127.0.0.11:2181 isn't responding" in outcome.chat[-1].data["text"]
+
+
 def test_failing_discovery_runs_no_script():
     outcome = play_and_judge(write("fail_discovery 45", 55, has_discovery=True, **STANDALONE))
     assert {route for route, messages in outcome.messages.items() if messages} == {"chat", "everything"}

@@ -341,7 +341,8 @@ class EnsembleProber:
         }
 
         self.status = replace(self.status, unprobed_members=discovered.unprobed_members)
-        self._update_visible_servers(hidden_names=discovered.possible_duplicates)
+        failed_names = {name for name, sample in self.status.samples.items() if not sample.ok}  # rounds show them, too
+        self._update_visible_servers(hidden_names=discovered.possible_duplicates - failed_names)
         self._keep_sessions_off_non_members()
 
     def _reuse_or_create_probe(self, server: Server, discovered: DiscoveredServers) -> Probe:

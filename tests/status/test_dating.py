@@ -168,6 +168,20 @@ CASES = {
         [*ALL_REFUSING, *probe(31, 30, **LEADING), *probe(40, None, kept_running=True, zk1=FOLLOWER)],
         ("Unreachable", "link", 0, 30, "zkdash couldn't connect, but the ensemble never stopped."),
     ),
+    "closed tunnel just after an election": (
+        loss(0, 32),
+        [
+            *probe(-2, None, epoch=5, **LEADING),
+            *probe(1, 0, TOO_FEW_UP, epoch=5, zk1=DOWN, zk2=DOWN, zk3=DOWN),
+            *probe(31, 30, epoch=5, kept_running=True, **LEADING),
+        ],
+        ("Unreachable", "link", 0, 30, "zkdash couldn't connect, but the ensemble never stopped."),
+    ),
+    "closed tunnel, and an election as it opens": (
+        loss(0, 32),
+        [*ALL_REFUSING, *probe(31, 30, kept_running=True, **LEADING), *probe(33, None, epoch=5, **LEADING)],
+        ("No quorum", "ensemble", 0, 30, "zk1, the leader zk2 and zk3 stopped."),
+    ),
     "closed tunnel, and then all servers are restarted": (
         loss(0, 32),
         [

@@ -11,11 +11,12 @@ from tests.support.builders.outages import LOST_AT, outage
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import alerting, route
-from tests.support.services.past import Story, rule, to
+from tests.support.services.past import ALERTING, ALONE, Story, rule, to
 from tests.support.services.stores import ONE_ENGINE
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.message import MessageContext, build_message
+from zkdash.alerts.tracker import IncidentTracker
 from zkdash.common.events import Cause, Severity
 from zkdash.store import Store
 from zkdash.store.deliveries import VisibleTo
@@ -104,6 +105,25 @@ def test_critical_route_is_notified_when_an_incident_becomes_critical() -> None:
     past = Story(*routes, names=TOGETHER).see(rule("kafka", "average-latency")).at(60)
     past.see(rule("solr", "average-latency", severity=Severity.CRITICAL)).at(120)
     assert [(second, route) for second, route, *_ in past.told] == [(30, "all"), (60, "all"), (60, "critical")]
+
+
+@pytest.mark.parametrize(("is_relapsing", "clusters"), [(True, ["solr"]), (False, [])])
+def test_path_that_remains_gets_an_incident_at_once_if_the_flapping_one_was_firing(is_relapsing, clusters):
+    past = story()
+    for second in (0, 40, 80):
+        past.at(second).suspend(*PATHS).lose(*PATHS).at(second + 20).regain(*PATHS)
+    if is_relapsing:
+        past.at(120).suspend(*PATHS).lose(*PATHS)
+    tracker = IncidentTracker(
+        ALERTING,
+        cluster_lookup=ALONE,
+        conditions=past.past.tracker.conditions.values(),
+        incidents=past.past.tracker.open_incidents.values(),
+    )
+
+    tracker.close_unwatched(lambda cluster: cluster == "solr", past.past.at)
+    tracker.open_missing_incidents(lambda cluster: cluster == "solr", past.past.at)
+    assert [incident.cluster for incident in tracker.open_incidents.values()] == clusters
 
 
 @pytest.mark.slow

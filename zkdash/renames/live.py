@@ -80,6 +80,8 @@ async def _move_live_rows(connection: Connection, rename: Rename, changes: LiveC
 
     if not rename.is_late:
         await queries.move_newest_events(connection, rename.former_name, rename.name)
+        # A resolved one may still keep a pager's incident open for a relapse.
+        await queries.move_incidents_with_open_notifications(connection, rename.former_name, rename.name)
     elif not is_retired(rename.former_name):
         # Without this, the outage that goes on under the new name would seem to have ended with a removal.
         await queries.reword_closings(

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from sqlalchemy import Column, ColumnElement, Table, bindparam, delete, func, or_, select, union, update
 
 from zkdash.store import schema
+from zkdash.store.deliveries import IS_OPEN_NOTIFICATION
 from zkdash.store.events import select_last_event_ids
 from zkdash.store.incidents import IS_OPEN
 from zkdash.store.queries import Upsert, execute_batch, fetch, is_among, save, update_rows
@@ -104,6 +105,11 @@ async def find_conditions_naming(connection: Connection, cluster: str) -> list[R
 
 async def find_open_incidents(connection: Connection, cluster: str) -> list[Row]:
     return await fetch(connection, select(incidents).where(incidents.c.cluster == cluster, IS_OPEN))
+
+
+async def move_incidents_with_open_notifications(connection: Connection, former_name: str, name: str) -> None:
+    is_awaited = incidents.c.id.in_(select(schema.notifications.c.incident_id).where(IS_OPEN_NOTIFICATION))
+    await update_rows(connection, incidents, is_awaited, incidents.c.cluster == former_name, cluster=name)
 
 
 async def reword_closings(connection: Connection, cluster: str, since: int, *, why: str, new_why: str) -> None:

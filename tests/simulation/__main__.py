@@ -11,12 +11,12 @@ import signal
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from tests.simulation import network
 from tests.simulation.clock import VirtualClock
-from tests.simulation.judge import judge
+from tests.simulation.judge import grade_story, judge, select_wrong
 from tests.simulation.outcome import Finding, Outcome
 from tests.simulation.stories import Story, invent
 
@@ -30,7 +30,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--stories", type=int, default=10, help="how many, with consecutive seeds (default: 10)")
     parser.add_argument("--without", type=int, nargs="+", default=[], metavar="STEP", help="leave out these steps")
     parser.add_argument("--shrink", action="store_true", help="leave out the steps that a failure doesn't need")
-    parser.add_argument("--tell", action="store_true", help="also print the stories that are right")
+    parser.add_argument("--tell", action="store_true", help="also print the stories that aren't wrong")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="how many stories play at the same time")
     parser.add_argument("--pickled", action="store_true", help=argparse.SUPPRESS)  # see player.py
     options = parser.parse_args()
@@ -94,7 +94,7 @@ def shrink(story: Story, rule: str, left_out: Collection[int]) -> list[int]:
         kept = [number for number in range(1, len(story.steps)) if number not in left_out]
         for index in reversed(range(0, len(kept), size)):
             fewer = left_out.union(kept[index : index + size])
-            if any(finding.rule == rule for finding in judge(play_in_child(story.without(fewer)))):
+            if any(finding.rule == rule for finding in select_wrong(judge(play_in_child(story.without(fewer))))):
                 left_out = fewer
                 print(f"  {len(story.steps) - len(left_out)} of {len(story.steps)} steps are left", flush=True)
         size //= 2
@@ -118,33 +118,38 @@ def main() -> int:
 def play_and_report(options: argparse.Namespace) -> int:
     seeds = range(options.seed, options.seed + options.stories)
     print(f"Playing {len(seeds)} from seed {seeds[0]} on", flush=True)
+    story_count_by_grade: Counter[str] = Counter()
     story_count_by_rule: Counter[str] = Counter()
-    failed_seeds = []
 
     outcomes = play_all((invent(seed).without(options.without) for seed in seeds), options.jobs)
     for seed, outcome in zip(seeds, outcomes, strict=True):
-        failures = judge(outcome)
-        story_count_by_rule.update({finding.rule for finding in failures})
-        left_out = options.without
-        if failures and options.shrink:
-            print(f"seed {seed}: {failures[0].rule}; shrinking, which takes a few minutes", flush=True)
-            left_out = shrink(invent(seed), failures[0].rule, left_out)
-            outcome = play_in_child(invent(seed).without(left_out))
-            failures = [finding for finding in judge(outcome) if finding.rule == failures[0].rule]
-
-        if failures or options.tell:
-            print(f"\nseed {seed}: {outcome.tell(failures)}\n{write_command(seed, left_out)}\n", flush=True)
-        else:
-            print(f"seed {seed}: right", flush=True)
-        if failures:
-            failed_seeds.append(seed)
+        findings = judge(outcome)
+        story_count_by_grade[grade_story(findings)] += 1
+        story_count_by_rule.update({f"{finding.grade} ({finding.rule})" for finding in findings})
+        print(describe_story(seed, outcome, findings, options), flush=True)
 
     for rule, count in story_count_by_rule.most_common():
         print(f"{rule}: in {count} of {len(seeds)}")
     cpu_s = sum(os.times()[:4])
-    print(f"{len(seeds) - len(failed_seeds)} passed, {len(failed_seeds)} failed")
+    print(", ".join(f"{story_count_by_grade[grade]} {grade}" for grade in ("right", "imprecise", "wrong")))
     print(f"{cpu_s / len(seeds):.1f} s of CPU for each story")
-    return 1 if failed_seeds else 0
+    return 1 if story_count_by_grade["wrong"] else 0
+
+
+def describe_story(seed: int, outcome: Outcome, findings: Sequence[Finding], options: argparse.Namespace) -> str:
+    """Return the whole of a wrong story, shrunk if the options ask for that. Of others, return the findings."""
+    wrong = select_wrong(findings)
+    if not wrong and not options.tell:
+        lines = [f"{finding.at:7.1f}  {finding}" for finding in findings]
+        return "\n".join([f"seed {seed}: {grade_story(findings)}", *lines])
+
+    left_out = options.without
+    if wrong and options.shrink:
+        print(f"seed {seed}: {wrong[0].rule}; shrinking, which takes a few minutes", flush=True)
+        left_out = shrink(invent(seed), wrong[0].rule, left_out)
+        outcome = play_in_child(invent(seed).without(left_out))
+        findings = [finding for finding in judge(outcome) if finding.rule == wrong[0].rule]
+    return f"\nseed {seed}: {outcome.tell(findings)}\n{write_command(seed, left_out)}\n"
 
 
 def write_command(seed: int, left_out: Collection[int]) -> str:

@@ -18,6 +18,7 @@ from tests.simulation.truth import CLOSING_S, ELECTION_S, FLAP_CALM_S, GROUP_INT
 _FIRST_LOSS_S = 30
 _NO_LEADER_S = 3
 """The rule's delay, less the time between two probes."""
+_SHORT_OUTAGE_S = 15
 _GOOD_NEWS = re.compile(r"(has quorum|is connected|is serving|has a leader) again|is back up")
 _WHOLE_MINUTES_FROM_S = 600
 _DURATION = re.compile(r"^The outage of .* lasted (?:(\d+) min)? ?(?:([\d.]+) s)?, from")
@@ -29,6 +30,11 @@ class Word(NamedTuple):
     at: float
     says_out: bool
     message: Message
+    alerts: list[dict]
+
+    @property
+    def is_no_leader(self) -> bool:
+        return all(alert["rule"] == "no-leader" for alert in self.alerts)
 
 
 @dataclass
@@ -84,9 +90,9 @@ def _read(message: Message, cluster: ClusterTruth) -> Word | None:
     if not alerts or alerts[0]["unwatched"]:
         return None
     if message.data["kind"] == "resolved":
-        return None if alerts[0].get("recurred") else Word(message.at, False, message)
+        return None if alerts[0].get("recurred") else Word(message.at, False, message, alerts)
     line = message.data["title"] if len(message.data["incidents"]) == 1 else alerts[0]["headline"]
-    return Word(message.at, not _GOOD_NEWS.search(line), message)
+    return Word(message.at, not _GOOD_NEWS.search(line), message, alerts)
 
 
 # What is said
@@ -95,8 +101,8 @@ def _read(message: Message, cluster: ClusterTruth) -> Word | None:
 def _judge_each_word(channel: Channel, truth: Truth) -> Iterator[Finding]:
     """A script acts on any request, whatever it says."""
     route, cluster = channel.route, channel.cluster
-    outages = cluster.unreachable.bridge(ELECTION_S).at_least(_NO_LEADER_S if route.on == "*" else ELECTION_S)
     for word in channel.words:
+        outages = cluster.unreachable.bridge(ELECTION_S).at_least(_NO_LEADER_S if word.is_no_leader else ELECTION_S)
         got = f'{channel} got "{word.message.data["title"]}"'
         kind = word.message.data["kind"]
         if (not route.gets_recoveries and kind != "firing") or (not route.gets_losses and kind != "resolved"):
@@ -196,9 +202,20 @@ def _count_words(channel: Channel, truth: Truth) -> Iterator[Finding]:
                     if at not in spells or word.at < _find_last_chance(channel, spells.find(at), truth)
                 ]
             if not chances or chances[0] > word.at:
-                yield Finding("too-many-messages", word.at, f'{channel} got "{word.message.data["title"]}" again')
+                text = f'{channel} got "{word.message.data["title"]}" again'
+                yield Finding("too-many-messages", word.at, text, is_imprecise=_is_echo_of_short_outage(word, channel))
             else:
                 chances.pop(0)
+
+
+def _is_echo_of_short_outage(word: Word, channel: Channel) -> bool:
+    """If `no-leader` ends just as the session is lost, a chat gets both alerts."""
+    outage = max((each for each in channel.cluster.unreachable if each.start < word.at), default=None)
+    if channel.route.is_hook or outage is None or outage.length > _SHORT_OUTAGE_S:
+        return False
+    others = [each for each in channel.words if each.says_out == word.says_out and each is not word]
+    earlier = [each for each in others if outage.start < each.at <= word.at]
+    return len(earlier) == 1 and earlier[0].is_no_leader != word.is_no_leader
 
 
 def _is_no_leader_flapping_apart(word: Word, channel: Channel) -> bool:
@@ -305,14 +322,16 @@ def _judge_recoveries(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
             continue
 
         text = message.data["text"]
-        may_be_corrected = truth.facts["disk full"].within(message.at - 10, message.at)
-        if (said := _DURATION.match(text)) and not may_be_corrected:
+        may_be_corrected = bool(truth.facts["disk full"].within(message.at - 10, message.at))
+        if said := _DURATION.match(text):
             said_s = 60 * int(said[1] or 0) + float(said[2] or 0)
             most_s = said_s + 59 if said_s >= _WHOLE_MINUTES_FROM_S else said_s
             if not any(record.end < message.at and said_s - 2 <= record.length <= most_s + 2 for record in records):
-                yield Finding("durations-differ", message.at, f"the chat got {said_s:.0f} s, which no record has")
+                difference = f"the chat got {said_s:.0f} s, which no record has"
+                yield Finding("durations-differ", message.at, difference, is_imprecise=may_be_corrected)
 
-        if (truth.undeliverable | truth.cut).within(message.at - 4, message.at):
+        has_recurred = "has since recurred" in text
+        if has_recurred or (truth.undeliverable | truth.cut).within(message.at - 4, message.at):
             continue
         is_any_down = any(not Spans([(message.at - 10, message.at)]) - failures for failures in truth.failures)
         is_end_of_flapping = all(map(_has_flapped, message.alerts))  # which names no servers

@@ -91,6 +91,15 @@ class Finding(NamedTuple):
     rule: str
     at: float
     text: str
+    is_imprecise: bool = False
+    """Whether it's only about seconds, order, wording or an extra page, within a bound that the manual states."""
+
+    @property
+    def grade(self) -> str:
+        return "imprecise" if self.is_imprecise else "wrong"
+
+    def __str__(self) -> str:
+        return f"{self.grade.upper()} ({self.rule}): {self.text}"
 
 
 @dataclass
@@ -145,6 +154,6 @@ class Outcome:
         """Return the story for people, until a little after its last finding."""
         until = max((finding.at for finding in findings), default=math.inf) + 30
         entries = [(at, text) for at, text in self.diary if at <= until]
-        entries += [(finding.at, f"WRONG ({finding.rule}): {finding.text}") for finding in findings]
+        entries += [(finding.at, str(finding)) for finding in findings]
         entries.sort(key=lambda entry: entry[0])
         return "\n".join([str(self.setup), *(f"{at:7.1f}  {text}" for at, text in entries)])

@@ -226,10 +226,14 @@ def _find_needless_pages(level: Level, truth: Truth) -> Iterator[Finding]:
         spells = [
             spell for spell in (level.spells if page.is_reopened else unused) if _explains(spell, page, level, truth)
         ]
-        if (page.is_reopened and spells) or _is_retry_after_closing(page, level, truth):
+        if page.is_reopened and spells:
+            continue
+        if _is_retry_after_closing(page, level, truth):
+            yield Finding("extra-page", page.at, f"{page} was retried after its end", is_imprecise=True)
             continue
         if not spells and (removal := next((at for at in removals if at < page.at), None)):
-            removals.remove(removal)  # the other path gets an alert of its own
+            removals.remove(removal)
+            yield Finding("extra-page", page.at, f"{page} is for the path that wasn't removed", is_imprecise=True)
             continue
         if not spells:
             spells = [spell for spell in level.spells if _is_left_over_again(spell, page, level, truth)]
@@ -279,9 +283,10 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
             has_failed_since = level.name == "exposed" and any(
                 ended_at < failure.start < page.at for server in truth.failures for failure in server
             )
-            has_restarted = truth.stopped.within(ended_at, ended_at + 70)  # before the server's alert has fired
-            if ended_at and not has_failed_since and not has_restarted and page.at < ended_at + _SETTLING_S - _DATING_S:
-                yield Finding("page-for-improvement", page.at, f"{page} is only what is left of {worse_page}")
+            has_restarted = bool(truth.stopped.within(ended_at, ended_at + 70))  # before the server's alert has fired
+            if ended_at and not has_failed_since and page.at < ended_at + _SETTLING_S - _DATING_S:
+                text = f"{page} is only what is left of {worse_page}"
+                yield Finding("page-for-improvement", page.at, text, is_imprecise=has_restarted)
 
     counted_since = max((at for at in truth.removals if at < page.at), default=0)  # the count may go with the path
     patience_s = replace(level, pages=level.list_pages(counted_since)).get_patience_s(page.at - 0.001)
@@ -373,8 +378,9 @@ def _judge_sessions(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     excused = truth.planned - unread
     for page in pages:
         is_prolonged = truth.stopped.within(0, page.at) and not truth.planned.within(page.at - _SETTLING_S + 1, page.at)
-        if not is_prolonged and not any(at < page.at and at not in excused for at in expiries):
-            yield Finding("page-after-maintenance", page.at, f"{page}, although they expired during maintenance")
+        if not any(at < page.at and at not in excused for at in expiries):
+            text = f"{page}, although they expired during maintenance"
+            yield Finding("page-after-maintenance", page.at, text, is_imprecise=bool(is_prolonged))
 
     disturbed = truth.unreachable | truth.muted | truth.undeliverable
     for failures in truth.failures:

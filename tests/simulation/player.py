@@ -43,7 +43,7 @@ def play(story: Story) -> Outcome:
 
 
 def play_and_judge(story: Story) -> Outcome:
-    """Fail if it breaks any rule."""
+    """Fail if it breaks any rule, even by an imprecision: a story that a test plays has only one outcome."""
     outcome = play(story)
     findings = judge(outcome)
     assert not findings, outcome.tell(findings)

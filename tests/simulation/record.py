@@ -12,6 +12,8 @@ from tests.simulation.truth import Truth
 _EDGE_S = 3
 _STALL_EDGE_S = 6
 """Only the write check dates a stall, and it may need two rounds."""
+_ROUGH_EDGE_S = 15
+"""An edge that probes couldn't date is that of the session."""
 _GRACE_S = 5
 """How far a planned outage may reach beyond its maintenance."""
 _MUST_RECORD_S = 12
@@ -53,11 +55,14 @@ def _compare_times(records: list[dict], truth: Truth, path: int) -> Iterator[Fin
         if not recorded.within(*outage):
             yield Finding("outage-missed", outage.end, f"clients couldn't write {outage}, but there is no record")
         elif missing := Spans([outage]) - recorded.widen(_EDGE_S, _EDGE_S) - stall_starts:
-            yield Finding("outage-misdated", outage.end, f"the record leaves out the time {next(iter(missing))}")
+            text = f"the record leaves out the time {next(iter(missing))}"
+            yield Finding("outage-misdated", outage.end, text, is_imprecise=_is_at_edges(missing, recorded))
 
     for span in downtime - truth.unreachable.bridge(_EDGE_S).widen(_EDGE_S, _EDGE_S) - unseen - stall_ends:
         if truth.unreachable.within(span.start - 30, span.end + 30):
-            yield Finding("outage-misdated", span.end, f"the record has downtime {span}, when clients could write")
+            text = f"the record has downtime {span}, when clients could write"
+            is_at_edge = _is_at_edges(Spans([span]), truth.unreachable)
+            yield Finding("outage-misdated", span.end, text, is_imprecise=is_at_edge)
         else:
             yield Finding("outage-invented", span.end, f"the record has downtime {span}, when all was well")
 
@@ -72,6 +77,12 @@ def _compare_times(records: list[dict], truth: Truth, path: int) -> Iterator[Fin
     for earlier, later in pairwise(record["span"] for record in records if record["kind"] != "disconnect"):
         if later.start < earlier.end - 0.1:
             yield Finding("records-overlap", later.start, f"one record lasts {earlier}, another {later}")
+
+
+def _is_at_edges(difference: Spans, outages: Spans) -> bool:
+    """Return whether it only moves the start or the end of an outage by seconds. A hole in one does more."""
+    is_inside = bool(difference & outages.bridge(2 * _ROUGH_EDGE_S))
+    return not is_inside and not difference - outages.widen(_ROUGH_EDGE_S, _ROUGH_EDGE_S)
 
 
 def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
@@ -97,8 +108,9 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
         is_review_cut_short = is_cut_again or (truth.stopped | truth.cut).within(span.end + 1, span.end + _REVIEW_S)
         fails_before_first_probe = any(failures.within(span.end, span.end + 1) for failures in truth.failures)
         has_evidence = (truth.reports_uptime or has_counters) and not (is_review_cut_short or fails_before_first_probe)
-        if not down and not has_failure and has_evidence and record["fault"] not in _NOT_THE_SERVERS:
-            yield Finding("servers-blamed", span.end, f'"{cause}", but only zkdash was cut off {span}')
+        if not down and not has_failure and record["fault"] not in _NOT_THE_SERVERS:
+            text = f'"{cause}", but only zkdash was cut off {span}'
+            yield Finding("servers-blamed", span.end, text, is_imprecise=not has_evidence)
         seen_down = truth.down - truth.stopped.widen(after=_EDGE_S)
         names_election = "elected a leader" in cause or "leader was elected" in cause
         if seen_down.at_least(30).within(*span) and not truth.frozen.within(*span) and names_election:

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation.judge import judge
-from tests.simulation.outcome import Message, Run
+from tests.simulation.judge import grade_story, judge, select_wrong
+from tests.simulation.outcome import Finding, Message, Run
 from tests.simulation.player import play_and_judge
 from tests.simulation.spans import Span
 from tests.simulation.stories import LONG_CALM_S, write
@@ -33,9 +33,10 @@ def outcome(right_outcome):
 
 
 def list_broken_rules(outcome):
+    """Imprecisions don't count."""
     for entries in (*outcome.messages.values(), *outcome.runs.values(), outcome.alertmanager.posts):
         entries.sort(key=lambda entry: entry.at)
-    return {finding.rule for finding in judge(outcome)}
+    return {finding.rule for finding in select_wrong(judge(outcome))}
 
 
 @pytest.mark.parametrize(
@@ -121,6 +122,47 @@ def test_old_end_that_resolves_the_new_outage(outcome):
 def test_alertmanager_that_gets_no_ends(outcome):
     outcome.alertmanager.posts = [post for post in outcome.alertmanager.posts if post.ends_at > post.at]
     assert "closed-late-at-alertmanager" in list_broken_rules(outcome)
+
+
+# Wrong or imprecise
+
+
+def list_grades(outcome):
+    return {(finding.grade, finding.rule) for finding in judge(outcome)}
+
+
+@pytest.mark.parametrize(
+    ("start_s", "end_s", "grade"),
+    [(0, 10, "imprecise"), (0, -10, "imprecise"), (-10, 0, "imprecise"), (0, 25, "wrong"), (25, 0, "wrong")],
+)
+def test_record_whose_edge_has_moved(outcome, start_s, end_s, grade):
+    record = max(outcome.past_by_path[1].records, key=lambda each: each["span"].length)
+    record["span"] = Span(record["span"].start + start_s, record["span"].end + end_s)
+    assert {each for each, rule in list_grades(outcome) if rule == "outage-misdated"} == {grade}
+
+
+def test_record_with_a_short_hole_is_wrong(outcome):
+    records = outcome.past_by_path[1].records
+    longest = max(records, key=lambda each: each["span"].length)
+    records.append(longest | {"span": Span(IN_SECOND_OUTAGE_S + 10, longest["span"].end)})
+    longest["span"] = Span(longest["span"].start, IN_SECOND_OUTAGE_S)
+    assert ("wrong", "outage-misdated") in list_grades(outcome)
+
+
+@pytest.mark.parametrize(("is_path_removed", "grade"), [(True, "imprecise"), (False, "wrong")])
+def test_second_page_for_an_outage(outcome, is_path_removed, grade):
+    outcome.pages.append(replace(outcome.pages[1], at=IN_SECOND_OUTAGE_S, key="another"))
+    if is_path_removed:
+        outcome.facts.note("watched 1", False, IN_SECOND_OUTAGE_S - 1)
+        outcome.facts.note("watched 1", True, IN_SECOND_OUTAGE_S - 0.5)
+    assert {each for each, rule in list_grades(outcome) if rule in ("extra-page", "needless-page")} == {grade}
+
+
+@pytest.mark.parametrize(
+    ("imprecise", "grade"), [((), "right"), ((True,), "imprecise"), ((True, False), "wrong"), ((False,), "wrong")]
+)
+def test_worst_finding_grades_a_story(imprecise, grade):
+    assert grade_story([Finding("rule", 0, "", is_imprecise=each) for each in imprecise]) == grade
 
 
 # Single alerts

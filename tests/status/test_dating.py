@@ -15,6 +15,8 @@ from zkdash.store import server_history
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.rows import to_row
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+
 FOLLOWER, LEADER = ServerState.FOLLOWER, ServerState.LEADER
 DOWN, SILENT, LOOKING = ServerState.DOWN, ServerState.SILENT, ServerState.NOT_SERVING
 TOO_FEW_UP, NO_LEADER = QuorumFinding.TOO_FEW_UP, QuorumFinding.NO_LEADER

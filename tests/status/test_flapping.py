@@ -28,6 +28,8 @@ from zkdash.store.queries import fetch
 from zkdash.timeline import transitions
 from zkdash.web.components.lanes import describe_lane, to_spans
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+
 AGE = Age(clusters=3, days=33, flapping_days=3, failing_receiver_days=0, has_metrics=False)
 FLAPS = 3 * 480
 CLUSTERS = [name_cluster(number) for number in range(AGE.clusters)]

@@ -24,8 +24,10 @@ def track_workers() -> None:
 
 def are_workers_resting() -> bool:
     """Return whether all workers of this event loop are asleep. Writers stop waiting for more items."""
+    # Those of earlier tests are only collected after their file, and would cost each of many checks.
+    _started.difference_update([worker for worker in _started if worker._task is None])
     loop = asyncio.get_running_loop()
-    running = [worker for worker in _started if worker._task is not None and worker._task.get_loop() is loop]
+    running = [worker for worker in _started if worker._task.get_loop() is loop]
     return all(map(is_resting, running))
 
 

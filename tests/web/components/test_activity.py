@@ -33,6 +33,8 @@ from zkdash.web.components.activity import ActivityRow, read_activity
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.core.visibility import Visible
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+
 LEADER, FOLLOWER, DOWN, SILENT = ServerState.LEADER, ServerState.FOLLOWER, ServerState.DOWN, ServerState.SILENT
 START = now_ms() - 12 * HOUR_MS
 

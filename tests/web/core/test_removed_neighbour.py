@@ -24,6 +24,8 @@ from zkdash.features.sessions import queries as loss_queries
 from zkdash.features.sessions.losses import LostSession
 from zkdash.store.outages import OutageFilter
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+
 CLIENT = "10.9.9.9"
 SECRETS = f"zq|{CLIENT}"
 

@@ -176,7 +176,7 @@ def _was_closed_by_removal(channel: Channel, last: Word, until: float, truth: Tr
 
 def _was_removed_in_silence(cluster: ClusterTruth, since: float, until: float, truth: Truth) -> bool:
     """The shared alert is closed with the other path. A new one that is muted until it resolves is never sent."""
-    audible = cluster.unreachable - cluster.muted
+    audible = cluster.out - cluster.muted
     removals = [at for at in truth.removals if since < at < until and at in cluster.muted]
     return any(not audible.within(at, until).at_least(_FIRST_LOSS_S) for at in removals)
 

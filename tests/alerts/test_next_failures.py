@@ -57,10 +57,9 @@ def test_only_people_get_further_znodes_collected(kind, seconds):
 
 def test_resolved_znodes_do_not_delay_further_ones():
     story = Story(to(type="teams")).regain("a")
-    for second in (0, 40, 80):
+    for second in (0, 40, 80, 100):
         story.at(second).see(znode(second))
-    story.at(90).see(znode(0, fires=False), znode(40, fires=False))
-    story.at(120).see(znode(120)).at(1000)
+    story.at(120).see(znode(0, fires=False)).at(1000)
     assert [second for second, kind in story.kinds if kind == "firing"] == [0, 40, 80, 120]
 
 

@@ -68,6 +68,12 @@ def test_what_silences_of_servers_mute(filters: list[dict[str, tuple[str, ...]]]
     assert list_muted(*(silence(0, 60, **each) for each in filters)) == muted
 
 
+def test_silence_that_covers_several_causes_is_named_once() -> None:
+    silences = [silence(0, 60, subjects=(ZK1, ZK2)), silence(0, 60, subjects=(ZK3,))]
+
+    assert find_silences_of_incident(silences, alert("quorum-at-risk", *NAMES), ClusterLookup()) == silences
+
+
 @pytest.mark.parametrize(
     ("stored", "muted"),
     [

@@ -8,10 +8,19 @@ from itertools import permutations
 import pytest
 
 from tests.support.builders.incidents import incident
-from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, create_silence, edit_silence
+from tests.support.services.stores import ONE_ENGINE
+from zkdash.alerts.silences import (
+    Matchers,
+    Silence,
+    SilenceDraft,
+    create_silence,
+    edit_silence,
+    sync_configured_silences,
+)
 from zkdash.common.events import Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.common.tags import ClusterIdentity
+from zkdash.config.alerts import SilenceConfig
 from zkdash.status.maintenance import list_occurrences
 from zkdash.store import silences as silence_rows
 
@@ -65,3 +74,28 @@ async def test_finished_occurrences_keep_their_reason(store, now):
 async def test_reason_is_corrected_in_place_during_the_first_occurrence(store):
     (edited,) = await plan_and_edit(store, at(1, 1), reason="new reason")
     assert edited.reason == "new reason"
+
+
+@ONE_ENGINE
+@pytest.mark.parametrize(
+    "change", [{"matchers": Matchers(("dev",))}, {"window": "23:00-03:00 UTC"}, {"starts_at": at(3, 12)}]
+)
+async def test_silence_that_has_begun_keeps_what_it_has_covered(store, change):
+    successor, ended = await plan_and_edit(store, at(1, 1), **change)
+    assert (ended.matchers, ended.window, ended.ended_at) == (NIGHTLY.matchers, NIGHTLY.window, at(1, 1))
+    assert {name: getattr(successor, name) for name in change} == change
+
+
+@ONE_ENGINE
+async def test_stored_silence_does_not_begin_to_cover_consequences(store):
+    matchers = Matchers(subjects=("zk1:2181",), covers_consequences=False)
+    await store.write(create_silence, replace(NIGHTLY, matchers=matchers), at(0, 12))
+    assert (await read_silences(store))[0].matchers == matchers
+
+
+@ONE_ENGINE
+async def test_configured_silence_follows_a_change_of_its_filters(store):
+    for cluster in ("prod", "prod", "dev"):
+        config = SilenceConfig("nightly", clusters=(cluster,), reason="why", author="ada", window=NIGHTLY.window)
+        await store.write(sync_configured_silences, [config], at(0, 12))
+    assert [each.matchers.clusters for each in await read_silences(store)] == [("dev",), ("prod",)]

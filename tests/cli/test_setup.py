@@ -13,6 +13,7 @@ import tempfile
 from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from argon2 import PasswordHasher
@@ -23,10 +24,14 @@ from tests.support.website.site import running_site
 from zkdash.access.sign_in_setup import finish_setup
 from zkdash.cli import setup, setup_address, setup_certificate
 from zkdash.cli.program import main
+from zkdash.cli.user import _read_password_hash_once
 from zkdash.common import StartError
+from zkdash.common.files import acting_as_owner_of
 from zkdash.common.installation import Installation
 from zkdash.config import Config, load
+from zkdash.config.access import AccessConfig
 from zkdash.config.ini import ConfigError
+from zkdash.config.sign_in_file import explain_why_unavailable, is_restart_due, list_own_files, read_sections
 from zkdash.config.web import WebConfig
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST
@@ -149,12 +154,20 @@ def test_own_grants_are_not_widened(machine):
         ("[access]\nsign_in = proxy\n", ["ada"], 1, "already has sign_in = proxy"),
         ("[web]\npublic_url = https://zk.example.com\n", ["ada"], 1, "behind a proxy"),
         ("[web]\nbase_path = /zkdash\n", ["ada"], 1, "behind a proxy"),
+        ("[web]\npublic_url = http://zk.example.com/zkdash\n", ["ada"], 1, "behind a proxy"),
+        ("[access]\nproxy_addresses = 127.0.0.1\n", ["ada"], 1, "behind a proxy"),
     ],
 )
 def test_refusal_comes_before_the_password_and_writes_nothing(machine, conf, arguments, code, message):
     machine.conf.write_text(conf)
     assert message in machine.run("setup", *arguments, code=code)
     assert (machine.stdin.tell(), list(machine.folder.iterdir())) == (0, [machine.conf])
+
+
+@pytest.mark.parametrize(("cert", "is_first_run"), [("own.crt", True), (None, False)])
+def test_https_url_is_no_sign_of_a_proxy_with_a_certificate_or_after_setup(cert, is_first_run):
+    web = WebConfig(public_url=URL, cert=cert)
+    assert not explain_why_unavailable((), "sqlite:///db", web, AccessConfig(), is_first_run=is_first_run)
 
 
 def test_helm_is_sent_to_its_values(machine):
@@ -344,7 +357,10 @@ def test_deleted_file_stops_a_reload_and_the_start_until_setup_runs_again(machin
 def test_reload_before_the_restart_changes_nothing(machine):
     running = {}
     before = machine.load(last_valid=running)
+    assert not is_restart_due(before.store.url, before.access)
     machine.set_up()
+    assert is_restart_due(before.store.url, before.access)
+    assert list_own_files(machine.load().files) == [machine.conf]
     after = machine.load(last_valid=running)
     assert (after, after.saved.is_writable) == (before, False)
 
@@ -356,6 +372,11 @@ def test_own_sign_in_replaces_the_file_with_a_warning(machine):
     assert (config.access.sign_in, config.web.public_url) == ("proxy", "")
     assert "this replaces all of" in config.warnings[0]
 
+    running = {}
+    machine.load(last_valid=running)
+    machine.sign_in.unlink()
+    assert machine.load(last_valid=running).warnings == ()
+
 
 @pytest.mark.parametrize(("listen", "warning_count"), [("0.0.0.0:9000", 0), ("[::]:9000 ssl", 0), ("9000", 1)])
 def test_listen_on_the_command_line_keeps_https(machine, listen, warning_count):
@@ -363,6 +384,28 @@ def test_listen_on_the_command_line_keeps_https(machine, listen, warning_count):
     config = machine.load(listen=listen)
     assert config.web.https_addresses == config.web.listen
     assert (config.web.listen[0][1], len(config.warnings)) == (9000, warning_count)
+
+
+def test_listen_on_the_command_line_does_not_warn_of_a_local_url_or_turn_https_on(machine):
+    machine.set_up()
+    machine.sign_in.write_text(machine.sign_in.read_text().replace(URL, "https://localhost:2180"))
+    assert machine.load(listen="9000").warnings == ()
+
+    machine.sign_in.write_text(re.sub(r"(?m)^(cert|key) =.*\n| ssl$", "", machine.sign_in.read_text()))
+    assert not machine.load(listen="9000").web.https_addresses
+
+
+def test_sign_in_file_is_found_beside_a_store_that_the_command_line_names(machine):
+    machine.set_up()
+    elsewhere = {"STATE_DIRECTORY": str(machine.folder / "other")}
+    assert load([], elsewhere, store_url=f"sqlite:///{machine.folder}/zkdash.sqlite").access.sign_in == "basic"
+
+
+def test_empty_sign_in_file_is_written_anew_but_a_directory_is_an_error(tmp_path):
+    (tmp_path / "empty").touch()
+    assert read_sections(tmp_path / "empty") == {}
+    with pytest.raises(ConfigError):
+        read_sections(tmp_path)
 
 
 def test_only_a_store_with_setup_is_closed_to_earlier_versions(machine):
@@ -426,3 +469,23 @@ def test_mistyped_password_is_asked_for_again(monkeypatch, capsys):
     monkeypatch.setattr("zkdash.access.passwords.hash_password", str.upper)
     assert setup.read_password_hash() == "CORRECT HORSE"
     assert capsys.readouterr().err.count("Try again.") == 2
+
+
+@pytest.mark.parametrize(("default", "typed"), [("old hash", ["correct horse", "correct hose"]), ("", ["", "other"])])
+def test_only_keeping_the_old_password_needs_no_repetition(monkeypatch, default, typed):
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("getpass.getpass", Mock(side_effect=[*typed, ""]))
+    with pytest.raises(StartError, match="don't match"):
+        _read_password_hash_once(default)
+    assert _read_password_hash_once("old hash") == "old hash"
+
+
+def test_only_root_acts_as_another_user_and_the_directory_may_be_missing(tmp_path, monkeypatch):
+    monkeypatch.setattr("zkdash.common.files._ROOT_ID", os.geteuid() + 1)
+    monkeypatch.setattr("os.setgroups", pytest.fail)
+    with acting_as_owner_of(tmp_path):
+        pass
+
+    monkeypatch.setattr("zkdash.common.files._ROOT_ID", os.geteuid())
+    with acting_as_owner_of(tmp_path / "new/state"):
+        pass

@@ -11,7 +11,8 @@ import pytest
 from zkdash.cli.check import describe
 from zkdash.config import load, reload_named_files, saved_sections
 from zkdash.config.ini import ConfigError
-from zkdash.config.saving import Edit, Refused, save_edit, section_as_text, stamp_of, try_edit
+from zkdash.config.saved import Saved
+from zkdash.config.saving import Edit, Refused, _follow_rename, save_edit, section_as_text, stamp_of, try_edit
 
 ON = "[web]\nsave_in_browser = yes\n"
 HOOK = "https://hooks.example/s3cret"
@@ -115,6 +116,8 @@ def test_with_no_the_file_is_not_read_and_with_postgresql_it_still_is(filled):
     assert filled.names == []
     assert "other replicas" in filled.start("[store]\nurl = postgresql://db/zkdash\n").warnings[-1]
     assert filled.names == ["prod", "hook"]
+    filled.file.unlink()
+    assert filled.start("[web]\nsave_in_browser = no\n").warnings == ()
 
 
 @pytest.mark.parametrize("password", ["$SECRET", "${web:listen}", "a$$b", "a # b", "[web]", "a = b", "pässwörd"])
@@ -157,6 +160,12 @@ def test_refusal_names_the_field_and_changes_nothing(filled, section, settings, 
     assert filled.file.read_text() == before
 
 
+def test_sasl_with_a_password_and_an_admin_port_can_be_saved(home):
+    settings = {"servers": "zk", "sasl": "ada:s3cret", "admin": "http://{host}:9090/commands"}
+    assert home.add("zookeeper:a", **settings).saved.sections == {"zookeeper:a": settings}
+    assert home.change("zookeeper:a", **settings).saved.sections == {"zookeeper:a": settings}
+
+
 def test_new_warning_needs_a_confirmation_once(filled):
     assert refusal(filled.change, "alert:hook", clusters="prdo").is_warning
     filled.change("alert:hook", clusters="prdo", anyway=True)
@@ -174,6 +183,13 @@ def test_saved_cluster_inherits_no_credentials_and_displaces_no_cluster(home):
     assert (typed.path, typed.record, typed.admin, typed.probe_every_s) == ("/", (), (), 5)
 
 
+def test_saved_cluster_inherits_no_file_of_credentials_but_an_admin_port_and_keeps_its_path(home):
+    home.conf.with_name("auth").write_text("a:b\n")
+    home.start(f"{ON}[zookeeper]\nauth_file = auth\nadmin = http://{{host}}:9090/commands\n")
+    (typed,) = home.add("zookeeper:typed", servers="other", path="/team").clusters
+    assert (typed.auth, typed.path, bool(typed.admin)) == ((), "/team", True)
+
+
 @pytest.mark.parametrize(
     "pasted", ["zk1:2181,\nzk2:2181", "zk1\nzk2", "zookeeper:\n  hosts: ['zk1', 'zk2']", "hosts:\n  - zk1\n  - zk2"]
 )
@@ -182,7 +198,7 @@ def test_one_setting_may_have_several_lines(home, pasted):
 
 
 def test_only_the_servers_of_a_pasted_setting_are_stored(home):
-    pasted = "<zookeeper>\n<node><host>zk</host><port>9281</port><secure>1</secure></node>\n<root>/ch</root>\n"
+    pasted = "<zookeeper\n  a='b'>\n<node><host>zk</host><port>9281</port><secure>1</secure></node>\n<root>/ch</root>\n"
     (cluster,) = home.add("zookeeper:ch", servers=f"{pasted}<identity>a:s3cret</identity></zookeeper>").clusters
     assert (cluster.servers, cluster.path, bool(cluster.tls)) == ((("zk", 9281),), "/ch", True)
     assert "s3cret" not in home.file.read_text()
@@ -228,6 +244,13 @@ def test_rename_keeps_history_password_and_receivers_also_on_the_way_back(filled
 
     (cluster,) = filled.change("zookeeper:orders", "zookeeper:prod", servers="zk1, zk2").clusters
     assert (cluster.former_names, filled.config.warnings) == (("orders",), ())
+    assert filled.config.saved.sections["zookeeper:prod"]["former_name"] == "orders"
+
+
+@pytest.mark.parametrize("selector", [{}, {"clusters": "p*  d*"}, {"clusters": "env in (dev, prod , test)"}])
+def test_rename_leaves_receivers_alone_that_do_not_name_the_cluster(home, selector):
+    sections = {"zookeeper:new": {"servers": "zk"}, "alert:hook": {"url": HOOK} | selector}
+    assert dict(_follow_rename(sections, "prod", "new")).keys() == {"zookeeper:new"}
 
 
 def test_receiver_outlives_the_cluster_that_it_names(filled):
@@ -329,9 +352,23 @@ def test_reload_keeps_what_a_damaged_file_had_and_a_start_uses_what_is_valid(fil
     assert not filled.config.may_have_cluster("removed")
 
 
+@pytest.mark.parametrize(
+    ("saved", "cluster", "routes"),
+    [
+        (Saved(), False, False),
+        (Saved(damage="cut off"), True, True),
+        (Saved(problems={"zookeeper:prod": {"": "invalid"}}), True, False),
+        (Saved(problems={"alert:hook": {"": "invalid"}}), False, True),
+    ],
+)
+def test_what_may_only_be_missing_until_the_file_is_repaired(saved, cluster, routes):
+    assert (saved.may_lack_cluster("prod"), saved.may_lack_routes) == (cluster, routes)
+
+
 def test_invalid_section_is_kept_by_other_saves_until_its_form_repairs_it(filled):
     filled.file.write_text(filled.file.read_text() + "on = LOST,\n  LSOT\n")
     filled.start()
+    assert not filled.reload().saved.damage, "nobody has changed it since the start"
     filled.add("zookeeper:dev", servers="zk3")
     assert filled.start().saved.sections["alert:hook"]["on"] == "LOST,\nLSOT"
     assert not filled.change("alert:hook", on="LOST").saved.faults
@@ -369,3 +406,18 @@ def test_failing_disk_loses_nothing(filled, monkeypatch, code):
 
 def test_file_never_grows_beyond_what_can_be_read(filled):
     assert "would exceed" in refusal(filled.add, "zookeeper:big", servers="zk", auth="a:" + "b" * 2**20).problems[""]
+
+
+def test_file_is_found_beside_a_configured_store(home, tmp_path):
+    saved = home.start(f"{ON}[store]\nurl = sqlite:///{tmp_path}/own.sqlite\n").saved
+    assert saved.path == tmp_path / "own.saved.ini"
+
+
+def test_section_that_a_file_has_taken_over_may_be_edited(filled):
+    filled.reload("[zookeeper:prod]\nservers = elsewhere\n")
+    filled.file.write_text(filled.file.read_text().replace("zk2", "zk3"))
+    assert not filled.reload().saved.damage
+
+
+def test_removal_needs_the_stamp_also_without_an_old_section(filled):
+    assert "open it again" in refusal(filled.save, Edit("alert:hook", None)).problems[""]

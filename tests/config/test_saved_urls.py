@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -59,6 +60,8 @@ def test_webhooks_chats_mail_and_pagers_can_be_saved(url):
         ("hooks.example.com/s3cret", "a whole URL"),
         ("https://", "a whole URL"),
         ("s3cret@example.com", "mail server"),
+        ("smtp://ada:s3cret@mail.example.com", "mail server"),
+        ("https://hooks.exämple.com/s3cret", "%XX"),
         *(
             (f"{scheme}://s3cret", "kind of URL")
             for scheme in ("syslog", "macosx", "dbus", "fcm", "vapid", "file", "x")
@@ -78,6 +81,7 @@ def test_webhooks_chats_mail_and_pagers_can_be_saved(url):
                 f"{SLACK}?-x=s3cret",
                 f"{TEAMS}&template=/s3cret",
                 f"{MAIL};pgpkey=/s3cret",
+                f"{MAIL}&s3cret",
                 f"{MAIL};dev@example.com;pgpprv=/s3cret@",
                 "https://ptb.discord.com/api/v10/webhooks/1/a?template=/s3cret",
                 "https://hooks.slack-gov.com/services/a/b/c?template=/s3cret",
@@ -115,6 +119,13 @@ def test_url_that_a_plugin_handles_is_refused(url, monkeypatch):
 
     assert find_notifier_type({"url": url}) is plugin
     assert "a plugin" in saved_urls.find_url_problem(url)
+
+
+def test_plugin_with_the_name_of_a_built_in_notifier_is_refused(monkeypatch):
+    plugin = SimpleNamespace(name="webhook", is_built_in=False)
+    monkeypatch.setattr(saved_urls, "plugins", SimpleNamespace(NOTIFIERS="", load_plugins=lambda _group: [plugin]))
+
+    assert "a plugin" in find_url_problem("https://hooks.example.com/a")
 
 
 @pytest.mark.slow

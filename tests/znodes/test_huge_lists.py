@@ -22,6 +22,7 @@ from zkdash.features.znodes.usage import UsageQuery
 from zkdash.znodes.children import ChildrenLister, ChildrenReader
 from zkdash.znodes.compare import CompareJob, IgnoreRules
 from zkdash.znodes.export import _read_batches_across_outages
+from zkdash.znodes.huge_lists import HugeLists
 from zkdash.znodes.jobs import Phase
 from zkdash.znodes.pages import ChildrenQuery
 from zkdash.znodes.reader import ClusterReader
@@ -138,6 +139,7 @@ async def test_scan_names_what_it_has_left_out(served, kind, is_asked_for):
     server, cluster = served
     job = JOBS[kind](ClusterReader(cluster, EVERYTHING, None))
     job.reads_huge_lists = is_asked_for
+    assert job.is_whole == is_asked_for
 
     await job.work()
 
@@ -167,6 +169,8 @@ async def test_tree_lists_once_on_request_and_then_pages_through_what_it_has(ser
         assert (page.names, page.is_unlisted, bool(page.listed_at)) == (("item49", "item50"), False, True)
     *_, level, _ = await lister.reader.read_tree_levels(reader, f"{QUEUE}/item99")
     assert "item99" in level.page.names
+    *_, level, _ = await lister.reader.read_tree_levels(reader, f"{QUEUE}/item07")
+    assert level.page.names.count("item07") == 1
     assert server.sent_lists[QUEUE] == 1
 
     await lister.reader.read_if_huge(reader, QUEUE)
@@ -198,6 +202,58 @@ async def test_hidden_children_are_neither_counted_nor_listed(served, granted, d
     assert QUEUE not in server.sent_lists
 
 
+async def test_only_existing_children_count_as_denied_or_granted(served):
+    _, cluster = served
+
+    async def count(granted, denied):
+        grants = {Grant("yes", Role.VIEWER, users=("*",), paths=granted), Grant("no", None, users=("*",), paths=denied)}
+        reader = ClusterReader(cluster, ZnodePermissions(Permissions(frozenset(grants)), "c"), None)
+        return (await ChildrenReader().page(reader, QUEUE))[0].total
+
+    assert await count(("/",), (f"{QUEUE}/gone", f"{QUEUE}/item01", f"{QUEUE}/item02", "/other")) == LIMIT - 1
+    assert await count((f"{QUEUE}/gone", f"{QUEUE}/item01"), ("/other",)) == 1
+
+
+@pytest.mark.parametrize("change", [{"czxid": 2}, {"aversion": 1}], ids=["recreated", "new ACL"])
+async def test_kept_list_is_only_for_the_znode_and_the_acl_that_it_was_read_with(served, change):
+    reader, lists = ClusterReader(served[1], EVERYTHING, None), HugeLists()
+    stat = await reader.stat(QUEUE)
+    await lists.read(reader, QUEUE, stat)
+
+    assert lists.find(reader, QUEUE, stat)
+    assert lists.find(reader, QUEUE, stat._replace(**change)) is None
+
+
+async def test_comparison_skips_a_huge_list_on_the_left_too(served):
+    reader = ClusterReader(served[1], EVERYTHING, None)
+    job = CompareJob((reader, QUEUE), (reader, "/other"), IgnoreRules())
+
+    await job.work()
+
+    assert job.counts.added == 0
+    job.close()
+
+
+@pytest.mark.parametrize(
+    ("may_recover", "is_disconnected", "state", "can_recover"),
+    [
+        (True, True, State.CONNECTED, True),
+        (False, True, State.CONNECTED, False),
+        (True, False, State.CONNECTED, False),
+        (True, True, State.SUSPENDED, False),
+    ],
+)
+def test_comparison_only_starts_again_after_a_disconnect_that_is_over(may_recover, is_disconnected, state, can_recover):
+    reader = Mock(status=Mock(state=state))
+    job = CompareJob((reader, "/a"), (reader, "/b"), IgnoreRules())
+    job.phase, job.may_recover, job._is_disconnected = Phase.FAILED, may_recover, is_disconnected
+
+    assert job.can_recover is can_recover
+    job.phase = Phase.DONE
+    assert not job.can_recover
+    job.close()
+
+
 @pytest.mark.parametrize(
     ("child_count", "expected_attempts"), [(MAX_UNASKED_CHILDREN, 2), (MAX_UNASKED_CHILDREN + 1, 1)]
 )
@@ -225,3 +281,5 @@ async def test_page_does_not_take_a_huge_list_to_the_next_server(served):
         job.parts[0].is_disconnected = True
 
     assert (ordinary.can_recover, whole.can_recover) == (True, False)
+    ordinary.phase = Phase.DONE
+    assert not ordinary.can_recover

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from kazoo.exceptions import ConnectionLoss, NoNodeError, OperationTimeoutError
@@ -554,6 +554,19 @@ async def test_server_of_another_ensemble_is_left_for_the_right_one() -> None:
         await until(lambda: len(signals) == 3)
         assert signals[1:] == [SwitchedServer(), Connected(2, f"127.0.0.1:{right.port}")]
         assert wrong.connections == 1
+
+
+async def test_backlog_of_events_is_left_once_and_is_no_failure_of_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with scripted_server(stay) as server, watching(server.port) as (client, signals):
+        await until(seen(signals, Connected))
+        monkeypatch.setattr(client.watches, "rest_busiest", Mock())
+        client.connection._backlog = Mock(needs_ping=False, complete_until=0, is_too_long=lambda _now: True)
+
+        for _event in range(2):
+            client.connection._limit_backlog(100)
+
+        await until(lambda: signals[1:])
+        assert (signals[1], client.watches.rest_busiest.call_count) == (SwitchedServer(), 1)
 
 
 @pytest.mark.long

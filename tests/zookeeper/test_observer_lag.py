@@ -32,6 +32,12 @@ def test_link_that_carries_only_a_share_of_the_writes_is_given_up(clock_s, share
     assert find_time_of_hanging_up(times) == pytest.approx(expected_s, abs=1)
 
 
+def test_observer_that_has_just_caught_up_stays():
+    behind = [(0, 0), (0, 7.5), (0, 9)]
+    assert find_time_of_hanging_up([*behind, (10, 10)]) is None
+    assert find_time_of_hanging_up([*behind, (0, 10)]) == 10
+
+
 def test_catching_up_earns_no_credit():
     old = [(minute * 60 - HOUR_S, 0) for minute in range(60)]
     slow = [(second / 2, second) for second in range(100)]

@@ -2,14 +2,18 @@
 
 import asyncio
 import contextlib
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.support.fakes.tree_server import TreeServer
 from tests.support.until import until
 from zkdash.common.tasks import cancel
+from zkdash.zookeeper import InvalidReply
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.bulk_reads import BulkReads
+from zkdash.zookeeper.crawl import _Crawl
+from zkdash.zookeeper.features import Features
 from zkdash.zookeeper.reply_budget import MAX_PENDING_BYTES, turn_to_count
 
 LARGE = bytes(MAX_PENDING_BYTES // 4)
@@ -93,3 +97,17 @@ async def test_server_counts_one_subtree_at_a_time():
         assert await may_count(Address("zk2", 2181, "192.0.2.2"), "/b", 0)
         assert not patient.done()
     assert await patient
+
+
+@pytest.mark.parametrize(
+    ("is_busy", "is_connected", "is_asked"), [(False, True, True), (True, True, False), (False, False, False)]
+)
+async def test_crawl_only_counts_in_its_turn_and_on_the_connection_that_has_waited(is_busy, is_connected, is_asked):
+    client = Mock(connected=is_connected, ask=Mock(side_effect=InvalidReply("a test")))
+    client.features.get = AsyncMock(return_value=Features(True, all_children_number=True, persistent_watches=True))
+    client.connection.address = Address("zk3", 2181, "192.0.2.3")
+
+    async with turn_to_count(client.connection.address, "/a" if is_busy else "/"):
+        await _Crawl(client, Mock(), max_children=10).prepare("/b", max_wait_s=0.001 if is_busy else None)
+
+    assert client.ask.called is is_asked

@@ -359,6 +359,15 @@ async def test_only_the_busy_watch_rests_and_its_listeners_poll():
     assert client.ask.await_count == 1
 
 
+async def test_busy_watch_of_a_single_znode_rests_too():
+    client = Client(has_persistent_watches=True)
+    busy = await client.watch("/a")
+
+    await flood(client, "/a")
+
+    assert busy.is_resting
+
+
 async def test_watch_is_set_again_after_its_rest_which_doubles_if_that_fails():
     client = Client(has_persistent_watches=True)
     busy = await client.watch(recursive=True)

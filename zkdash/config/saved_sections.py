@@ -155,10 +155,10 @@ def _explain_reference(error: ConfigProblem, saved: Saved) -> ConfigProblem:
     return error
 
 
-def find_invalid_edit(saved: Saved, previous: Sections | None) -> str:
+def find_invalid_edit(saved: Saved, previous: Sections) -> str:
     """Return what is wrong with a section that somebody has changed in the file since the last load; or ""."""
     for section, reason in saved.unused.items():
-        if previous and section not in saved.taken and previous.get(section) != saved.sections[section]:
+        if section not in saved.taken and previous.get(section) != saved.sections[section]:
             return f"[{redact(section)}] has an error, so zkdash keeps the previous content: {reason}"
     return ""
 

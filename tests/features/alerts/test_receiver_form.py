@@ -6,9 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.builders.messages import delivery, message
+from zkdash.alerts.notifiers import SendResult
 from zkdash.config import load
 from zkdash.config.saving import Edit, Refused, try_edit
 from zkdash.features.alerts.receiver_form import ReceiverForm, recognise
+from zkdash.features.alerts.receiver_tests import AcceptedTests, ReceiverTest
 
 HOOK = "https://ada:s3cret@hooks.example.com/s3cret?key=s3cret"
 
@@ -106,6 +109,25 @@ def test_pasted_url_is_warned_of_without_advising_an_option_that_the_form_lacks(
 
     assert f"write the URL as {advice}" in warning
     assert trial.warnings == {"url": warning}
+
+
+def test_stored_url_is_not_shown_beside_a_new_one_nor_in_parts_if_its_section_is_invalid(config):
+    saved = add(config)
+    invalid = replace(saved, saved=replace(saved.saved, problems={"alert:hook": {"on": "invalid"}}))
+
+    assert fill(ReceiverForm.for_saved(saved, "hook"), url="https://new.example.com").masked_url == ""
+    assert fill(ReceiverForm.for_saved(saved, "hook"), action="replace").masked_url == ""
+    assert ReceiverForm.for_new(saved).masked_url == ""
+    assert ReceiverForm.for_saved(invalid, "hook").masked_url == "••••••••"
+
+
+def test_accepted_test_only_counts_for_the_receiver_that_got_it(config):
+    tested, other = add(add(config), "other", url="https://other.example.com").alerts
+    tests = AcceptedTests()
+    tests.note(ReceiverTest(tested, delivery(message()), SendResult(200), took_ms=1))
+
+    assert tests.take(other) is None
+    assert tests.take(tested)
 
 
 def test_copied_lines_have_placeholders_for_secrets(config):

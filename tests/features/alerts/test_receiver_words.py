@@ -13,7 +13,12 @@ from tests.support.builders.outages import LOST_AT, outage
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.config.alerts import AlertConfig
-from zkdash.config.route_words import describe_notifications, describe_route, summarise_notifications
+from zkdash.config.route_words import (
+    add_critical_to_on,
+    describe_notifications,
+    describe_route,
+    summarise_notifications,
+)
 from zkdash.features.alerts.delivery_rows import build_row
 
 
@@ -49,6 +54,21 @@ def test_route_in_a_sentence_and_in_a_table(on: str, options: dict[str, Any], se
     route = AlertConfig("ops", on=frozenset(on.split()), **options)
 
     assert "".join(phrase.text for phrase in describe_route(route)) == sentence
+    assert summarise_notifications(route) == (summary or describe_notifications(route))
+
+
+@pytest.mark.parametrize(
+    ("options", "on", "summary"),
+    [
+        ({}, "LOST, CRITICAL", "LOST"),
+        ({"weekly": True}, "", None),
+        ({"severities": frozenset({"critical"})}, "", None),
+    ],
+)
+def test_only_a_plain_route_for_losses_is_called_so_and_advised_to_get_more(options, on, summary):
+    route = AlertConfig("ops", on=frozenset({"LOST"}), **options)
+
+    assert add_critical_to_on(route) == on
     assert summarise_notifications(route) == (summary or describe_notifications(route))
 
 

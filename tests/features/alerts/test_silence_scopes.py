@@ -4,21 +4,24 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.builders.incidents import incident
 from tests.support.builders.observations import T0
 from tests.support.builders.planning import silence
+from tests.support.builders.verdicts import view_of
 from tests.support.services.alerting import route
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import PlanningContext
 from zkdash.alerts.outage_routes import list_routes_for_outage
 from zkdash.alerts.silences import Matchers, SilenceDraft, validate_draft
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence
 from zkdash.features.alerts.silence_scopes import list_scopes
-from zkdash.features.alerts.silences import SilenceForm
+from zkdash.features.alerts.silence_subjects import list_offered_servers
+from zkdash.features.alerts.silences import _FORM_FIELDS, SilenceForm, _to_form
 
 CRITICAL, WARNING, INFO = Severity
 IDS = count(1)
@@ -134,3 +137,21 @@ def test_outage_is_only_promised_if_a_route_would_send_it(on: str, silenced_rule
     context = PlanningContext(T0, (silence(0, 60, rules=(silenced_rule,)),))
 
     assert bool(list_routes_for_outage(routes, "prod", context, checks_leader=True)) is is_sent
+
+
+@pytest.mark.parametrize(("clusters", "is_probed"), [(["a", "hidden"], True), (["a"], False)])
+def test_no_server_is_offered_with_a_hidden_cluster_or_before_a_probe(clusters: list[str], is_probed: bool) -> None:
+    visible = Mock(clusters={"a": object()})
+    visible.alerts.names_of_clusters = ClusterLookup(clusters_on_same_ensemble=lambda _name: clusters)
+    visible.unfiltered.ensemble.latest = lambda _name: view_of("leader, follower, follower") if is_probed else None
+
+    assert list_offered_servers(visible, clusters) == []
+
+
+@pytest.mark.parametrize(
+    ("what", "choose", "labels"), [("", "", "Shop"), ("everything", "pattern", "Shop"), ("everything", "clusters", "")]
+)
+def test_labels_are_only_dropped_if_the_form_has_hidden_them(what: str, choose: str, labels: str) -> None:
+    typed = dict.fromkeys(_FORM_FIELDS, "") | {"labels": "Shop", "what": what, "choose": choose}
+
+    assert _to_form(typed).typed["labels"] == labels

@@ -116,7 +116,7 @@ async def test_form_ignores_what_it_hides_and_never_widens_to_everything(site):
 
 
 async def test_api_stores_names_as_addresses_and_warns_of_what_matches_nothing(site):
-    subjects = ["zk3", "!zk1", "nosuchhost", "zk*", "kafka /nowhere"]
+    subjects = ["zk3", "!zk1", "nosuchhost", "zk*", "(none)", "kafka /nowhere", "/nowhere"]
     matchers = {"clusters": ["a"], "subjects": subjects, "rules": ["server-*", "sever-down"]}
     body = {"matchers": matchers, "lasts": "1h", "reason": "patch", "by": "ada"}
     async with site.client.post("/api/v1/silences", json=body) as answer:
@@ -127,6 +127,7 @@ async def test_api_stores_names_as_addresses_and_warns_of_what_matches_nothing(s
         "sever-down matches no rule",
         "nosuchhost matches no server: there are zk1, zk2, zk3",
         "kafka /nowhere matches no application or znode rule",
+        "/nowhere matches no application or znode rule",
     ]
     for path in ("/alerts/silences", "/alerts/silences/1", "/alerts/silences/preview?clusters=a&subjects=nosuchhost"):
         assert "nosuchhost matches no server" in await site.text(path), path

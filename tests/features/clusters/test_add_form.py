@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -16,8 +16,13 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash import config
 from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig, TlsConfig
+from zkdash.config.saved import Saved
+from zkdash.config.saving import Edit, stamp_of, try_edit
 from zkdash.ensemble.trial import ConnectionTest
+from zkdash.features.clusters import form_actions
 from zkdash.features.clusters.connection_result import describe_test
+from zkdash.web.components.cluster_form import ClusterForm
+from zkdash.web.core import ZKDASH
 
 
 @pytest.fixture(scope="module")
@@ -86,6 +91,50 @@ async def test_form_that_cannot_save_says_why_and_shows_the_lines(site, configur
     assert "With [masking] paths, clusters can't be saved" in page
     assert "[zookeeper:orders] servers = zk1.orders.example" in page
     assert "Add anyway" not in page
+
+
+@pytest.mark.parametrize("form", [{"do": "save"}, {"do": "test", "saved": "orders", "stamp": "guessed"}])
+@READS
+async def test_whoever_may_not_save_is_refused_before_anything_is_compared_or_tried(site, configure, try_cluster, form):
+    configure("")
+
+    await post(site, 403, servers="zk1.orders.example", **form)
+
+    try_cluster.assert_not_called()
+
+
+@pytest.mark.parametrize(("is_saved", "off_reason"), [(True, "Saving is off."), (False, "")])
+@READS
+async def test_settings_only_have_a_form_for_a_saved_cluster_with_saving_on(site, monkeypatch, is_saved, off_reason):
+    saved = Saved(sections={"zookeeper:zookeeper": {"servers": "zk"}} if is_saved else {}, off_reason=off_reason)
+    monkeypatch.setattr(site.platform, "config", replace(site.platform.config, saved=saved))
+
+    assert 'name="stamp"' not in await site.text("/clusters/zookeeper/settings")
+
+
+@pytest.mark.parametrize(
+    ("step", "saved", "servers", "is_tested"),
+    [
+        ("save", "prod", "zk1", False),
+        ("save", "prod", "zk2", True),
+        ("save", "", "zk1", True),
+        ("save-untested", "", "zk2", False),
+    ],
+)
+async def test_saving_tests_a_connection_that_is_new_to_the_cluster(
+    tmp_path, monkeypatch, step, saved, servers, is_tested
+):
+    empty = config.load([], {"STATE_DIRECTORY": str(tmp_path)})
+    running = try_edit(empty, Edit("zookeeper:prod", {"servers": "zk1"})).config
+    test = AsyncMock(return_value=None)
+    monkeypatch.setattr(form_actions, "_test_connection", test)
+    monkeypatch.setattr(form_actions, "try_out", AsyncMock(side_effect=lambda _, edit: try_edit(running, edit)))
+    monkeypatch.setattr(form_actions, "save", AsyncMock())
+    form = ClusterForm(name=saved or "new", servers=servers, saved=saved, stamp=stamp_of(running, "zookeeper:prod"))
+
+    await form_actions._take_step(Mock(app={ZKDASH: Mock(config=running)}), form, step)
+
+    assert test.called is is_tested
 
 
 @pytest.mark.parametrize("admin", ["off", "http://a:8080/commands"])

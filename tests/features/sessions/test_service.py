@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -26,6 +27,7 @@ from zkdash.ensemble.facts import ServerConfig, parse_conf_settings
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions.counter import Expiries
+from zkdash.features.sessions.poller import SessionPoller
 from zkdash.features.sessions.tracked_ensemble import MAX_POLL_INTERVAL_S
 from zkdash.features.sessions.tracker import DumpGap
 from zkdash.features.sessions.views import describe_losses_check
@@ -600,6 +602,29 @@ async def test_one_failed_answer_delays_nothing(store: Store, monkeypatch: pytes
 
 
 @ONE_ENGINE
+async def test_pacer_learns_which_servers_answer(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with following(store, is_listed=False) as ensemble:
+        leader = Leader(ensemble, monkeypatch)
+        leader.followed.pacer = Mock(wraps=leader.followed.pacer)
+        for ok, servers in ((True, {"zk1:2181"}), (False, set())):
+            await leader.run(ok=ok)
+            leader.followed.pacer.note_answering_servers.assert_called_with(servers)
+
+
+@pytest.mark.parametrize(
+    ("kind", "received_bytes", "is_frozen"),
+    [(FailureReason.SILENT, 0, True), (FailureReason.SILENT, 30_000_000, False), (FailureReason.NONSENSE, 0, False)],
+)
+def test_leader_that_has_sent_anything_is_not_frozen(kind: FailureReason, received_bytes: int, is_frozen: bool) -> None:
+    poller, ensemble = Mock(), Mock()
+    poller._ensemble_service.latest.return_value = None
+    failure = to_command_failure(TARGET, Command.DUMP, [CommandError(kind, "")], received_bytes)
+
+    SessionPoller._note_failed_dump(poller, ensemble, failure, T0)
+
+    assert ensemble.tracker.note_no_leader.called is is_frozen
+
+
 @pytest.mark.parametrize(
     ("kind", "problem"), [(FailureReason.TOO_LARGE, "is too large"), (FailureReason.SILENT, "takes too long")]
 )

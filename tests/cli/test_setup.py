@@ -395,10 +395,13 @@ def test_listen_on_the_command_line_does_not_warn_of_a_local_url_or_turn_https_o
     assert not machine.load(listen="9000").web.https_addresses
 
 
-def test_sign_in_file_is_found_beside_a_store_that_the_command_line_names(machine):
+def test_sign_in_file_is_found_beside_a_store_that_is_named(machine):
     machine.set_up()
     elsewhere = {"STATE_DIRECTORY": str(machine.folder / "other")}
-    assert load([], elsewhere, store_url=f"sqlite:///{machine.folder}/zkdash.sqlite").access.sign_in == "basic"
+    url = f"sqlite:///{machine.folder}/zkdash.sqlite"
+    assert load([], elsewhere, store_url=url).access.sign_in == "basic"
+    machine.conf.write_text(f"[store]\nurl = {url}\n")
+    assert load([machine.conf], elsewhere).access.sign_in == "basic"
 
 
 def test_empty_sign_in_file_is_written_anew_but_a_directory_is_an_error(tmp_path):

@@ -44,6 +44,7 @@ MAIL = "mailtos://ada:s3cret@mail.example.com?to=ops@example.com"
         "jira://s3cret/%23team/@ada?priority=p2&tags=a,b&entity=e&+region=eu",
         "signl4://s3cret?action=map",
         "splunk://ops@s3cret",
+        "pagerduty://s3cret@zkdash?group=2851995649",
         "HTTPS://hooks.example.com/zkdash",
         "http://ada:s3cret@127.0.0.1:8080/169.254.0.1/$HOME?template=any&a%20b=c",
         "http://[::1]:8080/",

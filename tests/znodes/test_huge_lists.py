@@ -214,6 +214,16 @@ async def test_only_existing_children_count_as_denied_or_granted(served):
     assert await count((f"{QUEUE}/gone", f"{QUEUE}/item01"), ("/other",)) == 1
 
 
+async def test_children_are_only_looked_up_by_name_above_a_grant_in_a_huge_list(served):
+    server, cluster = served
+    grant = Grant("yes", Role.VIEWER, users=("*",), paths=("/other/0",))
+    reader = ClusterReader(cluster, ZnodePermissions(Permissions(frozenset({grant})), "c"), None)
+
+    assert (await reader.children("/other"))[0] == ["0"]
+    assert server.sent_lists["/other"]
+    assert len((await ClusterReader(cluster, EVERYTHING, None).children(QUEUE))[0]) == LIMIT + 1
+
+
 @pytest.mark.parametrize("change", [{"czxid": 2}, {"aversion": 1}], ids=["recreated", "new ACL"])
 async def test_kept_list_is_only_for_the_znode_and_the_acl_that_it_was_read_with(served, change):
     reader, lists = ClusterReader(served[1], EVERYTHING, None), HugeLists()

@@ -346,9 +346,9 @@ async def test_only_the_busy_watch_rests_and_its_listeners_poll():
     client.trigger(ChangeKind.CHANGED, "/b/x")
 
     assert await flood(client, "/a/x") == [SetWatches2(client.last_zxid, ("/",), ("/b",))]
-    latecomer = await client.watch()
+    latecomer = client.watches.subscribe("/a")
     assert [each.is_resting for each in (busy, latecomer, quiet, parent)] == [True, True, False, False]
-    assert busy.take() == [GAP]
+    assert busy.take() == latecomer.take() == [GAP]
     assert quiet.take() == [ZnodeChange(ChangeKind.GAP, "/b")]
     assert quiet.missed_since is not None, "its events were in the same queue"
     await asyncio.wait_for(quiet.pause.sleep(3600), patience_s())

@@ -119,6 +119,10 @@ def test_stored_url_is_not_shown_beside_a_new_one_nor_in_parts_if_its_section_is
     assert fill(ReceiverForm.for_saved(saved, "hook"), action="replace").masked_url == ""
     assert ReceiverForm.for_new(saved).masked_url == ""
     assert ReceiverForm.for_saved(invalid, "hook").masked_url == "••••••••"
+    assert not ReceiverForm.for_saved(invalid, "hook").is_last_receiver
+
+    no_url = replace(saved, saved=replace(saved.saved, sections={"alert:hook": {"url": "s3cret"}}))
+    assert ReceiverForm.for_saved(no_url, "hook").masked_url == "••••••••"
 
 
 def test_accepted_test_only_counts_for_the_receiver_that_got_it(config):

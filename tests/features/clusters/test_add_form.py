@@ -137,6 +137,11 @@ async def test_saving_tests_a_connection_that_is_new_to_the_cluster(
     assert test.called is is_tested
 
 
+def test_saved_cluster_is_not_renamed_to_a_suggestion(tmp_path):
+    form = ClusterForm(saved="prod", servers="zk1.orders.example")
+    assert form_actions._fill_in_name(form, Configured(tmp_path)("")).name == ""
+
+
 @pytest.mark.parametrize("admin", ["off", "http://a:8080/commands"])
 @READS
 async def test_trial_gets_no_credentials_and_no_admin_server_of_other_servers(site, configure, try_cluster, admin):

@@ -613,7 +613,12 @@ async def test_pacer_learns_which_servers_answer(store: Store, monkeypatch: pyte
 
 @pytest.mark.parametrize(
     ("kind", "received_bytes", "is_frozen"),
-    [(FailureReason.SILENT, 0, True), (FailureReason.SILENT, 30_000_000, False), (FailureReason.NONSENSE, 0, False)],
+    [
+        (FailureReason.SILENT, 0, True),
+        (FailureReason.SILENT, 30_000_000, False),
+        (FailureReason.NONSENSE, 0, False),
+        (FailureReason.NOT_ALLOWED, 0, False),
+    ],
 )
 def test_leader_that_has_sent_anything_is_not_frozen(kind: FailureReason, received_bytes: int, is_frozen: bool) -> None:
     poller, ensemble = Mock(), Mock()

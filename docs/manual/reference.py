@@ -24,6 +24,7 @@ from zkdash.features.metrics.service import LAG_HELP, LAG_NAME
 DOCS = Path(__file__).parents[1]
 BEGIN, END = "<!-- generated: make fmt -->", "<!-- end -->"
 ROLE_WORDS = {RequiredRole.NOTHING: "no sign-in", RequiredRole.OPERATOR: "`operator`", RequiredRole.ADMIN: "`admin`"}
+_USAGE_WIDTH = 80
 
 
 def describe_options() -> str:
@@ -76,8 +77,17 @@ def describe_commands() -> str:
         arguments = [_name_argument(action) for action in parser._actions if action.help and action.dest != "help"]
         if arguments:
             description = from_plain_text(parser.description or "")
-            blocks += [f"## `{parser.prog}`", description, f"Arguments: {', '.join(arguments)}"]
+            blocks += [f"## `{parser.prog}`", description, _write_usage(parser.prog, arguments)]
     return "\n\n".join(blocks)
+
+
+def _write_usage(command: str, arguments: list[str]) -> str:
+    lines = [command]
+    for argument in arguments:
+        if len(lines[-1]) + len(argument) >= _USAGE_WIDTH:
+            lines.append("   ")
+        lines[-1] += f" {argument}"
+    return "\n".join(["```text", *lines, "```"])
 
 
 def _name_argument(action: argparse.Action) -> str:
@@ -86,7 +96,9 @@ def _name_argument(action: argparse.Action) -> str:
         value = "|".join(action.choices)
     elif action.nargs != 0:
         value = str(action.metavar or action.dest.upper())
-    return code(" ".join([*action.option_strings[:1], value]))
+    name = " ".join([*action.option_strings[:1], value]).strip()
+    is_optional = not action.required if action.option_strings else action.nargs in ("?", "*")
+    return f"[{name}]" if is_optional else name
 
 
 def describe_metrics() -> str:

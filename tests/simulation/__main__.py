@@ -25,10 +25,16 @@ _CLOCK = VirtualClock()
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="make simulate ARGS=", description=__doc__.partition(": ")[2])
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.simulation",
+        description=__doc__.partition(": ")[2],
+        epilog="Only a wrong story fails the run. An imprecise one is within the bounds that the manual states.",
+    )
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="of the first story")
     parser.add_argument("--stories", type=int, default=10, help="how many, with consecutive seeds (default: 10)")
-    parser.add_argument("--without", type=int, nargs="+", default=[], metavar="STEP", help="leave out these steps")
+    parser.add_argument(
+        "--without", type=int, nargs="+", default=[], metavar="N", help="leave out steps, counted from 1"
+    )
     parser.add_argument("--shrink", action="store_true", help="leave out the steps that a failure doesn't need")
     parser.add_argument("--tell", action="store_true", help="also print the stories that aren't wrong")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="how many stories play at the same time")

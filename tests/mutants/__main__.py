@@ -198,8 +198,8 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
     add("--since", metavar="COMMIT", help="only lines that were added or changed after this commit")
     add("--only-conditions", action="store_true", help="only drop conditions, without the mutations of mutmut")
     add("--seed", type=int, default=1, help="the same seed draws the same mutants from the same code")
-    add("--size", type=int, default=100, help="how many mutants, at most")
-    add("--seconds", type=float, default=20, help="limits the tests for each mutant")
+    add("--size", type=int, default=100, help="how many mutants, at most (default: 100)")
+    add("--seconds", type=float, default=20, help="limits the tests for each mutant (default: 20)")
 
     arguments = parser.parse_intermixed_args(words)
     for name in ("size", "seconds"):

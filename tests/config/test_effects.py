@@ -12,6 +12,7 @@ from tests.support.builders.effects import Effect
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe
 from zkdash.config.masking import DEFAULT_FIELDS
+from zkdash.znodes.masking.fields import FieldNames
 from zkdash.znodes.masking.rules import compile_rules
 
 CLUSTERS = "[zookeeper:prod]\nservers = zk1\n[zookeeper:dev]\nservers = zk2\n"
@@ -99,6 +100,12 @@ def test_further_spellings_end_no_snapshot(load):
 def test_own_field_hides_values_that_a_usual_one_would_show(load):
     rules = compile_rules(load("[masking] | fields = backupTokens").config.masking)
     assert rules.find_rule_of_name("backup_tokens").hides("123456")
+
+
+def test_another_spelling_hides_more_but_never_less():
+    names = FieldNames(["*_tokens"], respelled=["backup_token", "card_pin"])
+    assert names.find_rule("backup_tokens").hides("123456")  # as a plural, the other rule would show a number
+    assert names.find_rule("card_pins").hides("1234, 5678")
 
 
 @pytest.mark.parametrize(

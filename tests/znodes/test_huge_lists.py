@@ -214,6 +214,16 @@ async def test_only_existing_children_count_as_denied_or_granted(served):
     assert await count((f"{QUEUE}/gone", f"{QUEUE}/item01"), ("/other",)) == 1
 
 
+async def test_failures_of_a_scan_only_change_if_they_would_count_hidden_children(served):
+    grants = {Grant("yes", Role.VIEWER, users=("*",)), Grant("no", None, users=("*",), paths=(f"{QUEUE}/item01",))}
+    reader = ClusterReader(served[1], ZnodePermissions(Permissions(frozenset(grants)), "c"), None)
+    huge, denied = HugeList(LIMIT + 7), NoAuthError()
+
+    assert (await reader._to_visible_error(QUEUE, huge)).child_count == LIMIT
+    assert await reader._to_visible_error(QUEUE, denied) is denied
+    assert await reader._to_visible_error("/other", huge) is huge
+
+
 async def test_children_are_only_looked_up_by_name_above_a_grant_in_a_huge_list(served):
     server, cluster = served
     grant = Grant("yes", Role.VIEWER, users=("*",), paths=("/other/0",))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -10,8 +12,10 @@ from tests.support.builders.messages import delivery, message
 from zkdash.alerts.notifiers import SendResult
 from zkdash.config import load
 from zkdash.config.saving import Edit, Refused, try_edit
+from zkdash.features.alerts import receiver_editor
 from zkdash.features.alerts.receiver_form import ReceiverForm, recognise
-from zkdash.features.alerts.receiver_tests import AcceptedTests, ReceiverTest
+from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, AcceptedTests, ReceiverTest
+from zkdash.web.core import ZKDASH
 
 HOOK = "https://ada:s3cret@hooks.example.com/s3cret?key=s3cret"
 
@@ -132,6 +136,43 @@ def test_accepted_test_only_counts_for_the_receiver_that_got_it(config):
 
     assert tests.take(other) is None
     assert tests.take(tested)
+
+
+@pytest.fixture
+def editor_config(monkeypatch, config):
+    """The editor tries edits beside the receiver "hook", and returns what it would render."""
+    saved = add(config)
+    monkeypatch.setattr(receiver_editor, "try_out", AsyncMock(side_effect=lambda _, edit: try_edit(saved, edit)))
+    monkeypatch.setattr(receiver_editor, "_send_test", AsyncMock(side_effect=lambda _, route: route.name))
+    monkeypatch.setattr(receiver_editor, "_render", AsyncMock(side_effect=lambda *_, **shown: shown))
+    return saved
+
+
+@pytest.mark.parametrize(
+    ("url", "action", "shown"),
+    [
+        ("https://other.example.com", "test", {"asks_to_run": True}),
+        ("https://other.example.com", "run-hook", {"test": "new"}),
+        ("https://discord.com/api/webhooks/1/s3cret", "test", {"test": "new"}),
+    ],
+)
+async def test_form_tests_its_own_receiver_and_only_asks_first_for_a_webhook(editor_config, url, action, shown):
+    form = fill(ReceiverForm.for_new(editor_config), url=url, name="new")
+    assert await receiver_editor._act(None, form, action) == shown
+
+
+@pytest.mark.parametrize(("name", "old_name", "is_recorded"), [("new", "", True), ("hook", "hook", False)])
+async def test_earlier_test_only_counts_for_a_receiver_that_was_not_in_use(config, name, old_name, is_recorded):
+    before = add(add(config, "first", url="https://first.example.com"))
+    after = add(before, "new")  # with the URL of "hook"
+    tests, record = AcceptedTests(), AsyncMock()
+    tests.note(ReceiverTest(after.alerts[-1], delivery(message()), SendResult(200), took_ms=1))
+    dashboard = Mock(config=after, **{"alerts.actions.record_accepted_test": record})
+    form = SimpleNamespace(name=name, old_name=old_name, config=before)
+
+    await receiver_editor._record_earlier_test(Mock(app={ZKDASH: dashboard, ACCEPTED_TESTS: tests}), form)
+
+    assert [call.args[0].route for call in record.await_args_list] == [name] * is_recorded
 
 
 def test_copied_lines_have_placeholders_for_secrets(config):

@@ -214,6 +214,14 @@ async def test_only_existing_children_count_as_denied_or_granted(served):
     assert await count((f"{QUEUE}/gone", f"{QUEUE}/item01"), ("/other",)) == 1
 
 
+async def test_denied_znodes_elsewhere_do_not_lower_the_count_of_a_huge_list(served):
+    denial = Grant("no", None, users=("*",), paths=(f"{QUEUE}/item01", "/other"))
+    permissions = Permissions(frozenset({Grant("yes", Role.VIEWER, users=("*",)), denial}))
+    reader = ClusterReader(served[1], ZnodePermissions(permissions, "c"), None)
+
+    assert (await reader.stat(QUEUE)).numChildren == LIMIT
+
+
 async def test_failures_of_a_scan_only_change_if_they_would_count_hidden_children(served):
     grants = {Grant("yes", Role.VIEWER, users=("*",)), Grant("no", None, users=("*",), paths=(f"{QUEUE}/item01",))}
     reader = ClusterReader(served[1], ZnodePermissions(Permissions(frozenset(grants)), "c"), None)

@@ -20,7 +20,7 @@ from zkdash.common.plugins import APPLICATIONS
 from zkdash.store import applications as queries
 from zkdash.store.errors import StoreUnavailable
 
-RELEASES = Path(__file__).parents[1] / "data" / "releases"
+PLUGIN = Path(__file__).parents[1] / "data" / "simple_plugin"
 
 
 async def test_replica_that_takes_over_knows_what_the_other_has_seen(tmp_path: Path, store_url: str) -> None:
@@ -102,12 +102,9 @@ async def test_only_what_is_no_longer_read_is_deleted(tmp_path: Path, store_url:
             assert len(await desk.store.read(queries.find_dismissals)) == row_count
 
 
-@pytest.mark.parametrize("module", ["1.2.0/extensions/zkdash/apps/systems/shop", "1.3.0/extensions/acme_zkdash/shop"])
-async def test_plugin_of_a_released_version_has_the_life_cycle(
-    desk: ApplicationDesk, tmp_path: Path, module: str
-) -> None:
-    (tmp_path / "own_plugin.toml").write_text((RELEASES / f"{module}.toml").read_text())
-    with installed_plugin(tmp_path, APPLICATIONS, "own_plugin = own_plugin", (RELEASES / f"{module}.py").read_text()):
+async def test_plugin_without_member_groups_has_the_life_cycle(desk: ApplicationDesk, tmp_path: Path) -> None:
+    (tmp_path / "own_plugin.toml").write_text((PLUGIN / "shop.toml").read_text())
+    with installed_plugin(tmp_path, APPLICATIONS, "own_plugin = own_plugin", (PLUGIN / "shop.py").read_text()):
         desk.put("/shop/tills")
         desk.put("/shop/manager")
         await desk.watch(A_WHILE)

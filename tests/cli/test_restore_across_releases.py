@@ -11,15 +11,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from sqlalchemy import MetaData, create_engine, event, text
-from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.release.record import RELEASES
+from tests.release.stores import load_recorded_store
 from tests.support.services.stores import make_tables, sqlite_store
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
 from zkdash.common import StartError
-from zkdash.store import async_url
 from zkdash.store.schema import HEAD
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/backup.md").read_text()
@@ -50,34 +48,15 @@ class Database:
     def set_aside(self):
         return main(["restore", "--set-aside", "--store", self.url])
 
-    async def go_back_to_release_1_2(self):
-        def make_generic(_inspector, _table, column):
-            column |= {"type": column["type"].as_generic(), "default": None}
-
-        released = MetaData()
-        event.listen(released, "column_reflect", make_generic)
-        recorded = create_engine(f"sqlite:///{unpack_store('1.2.0', self._folder)}")
-        with recorded.connect() as connection:
-            released.reflect(connection)
-            version = connection.scalar(text("SELECT version_num FROM alembic_version"))
-        recorded.dispose()
-
-        self.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
-        engine = create_async_engine(async_url(self.url))
-        async with engine.begin() as connection:
-            await connection.run_sync(released.create_all)
-            await connection.execute(text("INSERT INTO alembic_version VALUES (:version)"), {"version": version})
-        await engine.dispose()
-
 
 @pytest.fixture
 def database(postgresql, tmp_path):
     return Database(postgresql, tmp_path)
 
 
-def test_older_dump_is_restored_twice_and_nothing_is_dropped(database):
-    asyncio.run(database.go_back_to_release_1_2())
-    database.sql("INSERT INTO runs (started_at, alive_at) VALUES (1, 1)")
+def test_older_dump_is_restored_twice_and_nothing_is_dropped(database, tmp_path):
+    asyncio.run(load_recorded_store("1.2.0", database.url, tmp_path))
+    database.sql("TRUNCATE runs CASCADE; INSERT INTO runs (started_at, alive_at) VALUES (1, 1)")
     database.shell(BACK_UP)
     make_tables(database.url)
     database.sql("CREATE TABLE invoices AS SELECT 42")

@@ -10,14 +10,19 @@ import argparse
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping
-from pathlib import Path
+from enum import EnumType
+from importlib import import_module
 from typing import Any
 
+import yaml
 from aiohttp import web
 
 from docs.manual.make import whole
+from tests.support.advice import ROOT
 from zkdash.cli.program import main
+from zkdash.config.options import options_of
 from zkdash.features.metrics.service import METRICS
+from zkdash.web.core import PAGE_ROUTES
 
 Schema = Mapping[str, Any]
 OPTION = re.compile(r"#?(\w+) = ?(.*)")
@@ -123,12 +128,59 @@ def _of_parser(parser: argparse.ArgumentParser, command: str) -> Iterator[str]:
 
 
 def of_site(app: web.Application) -> Iterator[str]:
-    """Yield the metrics with their labels, and the URLs of all pages."""
+    """Yield the metrics with their labels, the pages that people open, and the other routes."""
     for family in app[METRICS].registry.collect():
         yield f"metric {family.name} {family.type} {','.join(getattr(family, '_labelnames', ()))}".rstrip()
+    pages = {re.sub(r"{(\w+):[^}]*}", r"{\1}", path) for path in app[PAGE_ROUTES]}
     for route in app.router.routes():
         if route.method == "GET" and route.resource is not None:
-            yield f"page {_unnamed(route.resource.canonical)}"
+            path = route.resource.canonical
+            yield f"{'page' if path in pages else 'route'} {_unnamed(path)}"
+
+
+def of_source():
+    """Yield the PubSub messages, all that may be the name of a variable, and the values of the Helm chart."""
+    source = "".join(file.read_text() for file in (ROOT / "zkdash").rglob("*.py"))
+    yield from (f"message {name}" for name in re.findall(r'Topic\("(.+!)"\)', source))
+    yield from (f"variable {name}" for name in re.findall(r'"([A-Z]+(?:_[A-Z]+)+)"', source))
+    yield from _of_helm_values(yaml.safe_load((ROOT / "etc/helm/values.yaml").read_text()), "helm ")
+
+
+def _of_helm_values(values, prefix):
+    for key, value in values.items():
+        yield prefix + key
+        if isinstance(value, dict):
+            yield from _of_helm_values(value, f"{prefix}{key}.")
+
+
+def list_public_names():
+    """Return the members of each (module, name) that the manual lists as public. Fails if a name doesn't exist."""
+    page = (ROOT / "docs/reference/extending.md").read_text()
+    members_by_name = {}
+    for module, names in re.findall(r"^\| `(zkdash[\w.]*)` \| (.*) \|$", page, re.MULTILINE):
+        for name, members in re.findall(r"`(\w+)`(?: \((.*?)\))?", names):
+            owner = getattr(import_module(module), name)
+            values = list(owner.__members__) if isinstance(owner, EnumType) else []
+            members_by_name[module, name] = values + re.findall(r"\w+", members)
+    return members_by_name
+
+
+def of_python():
+    for (module, name), members in list_public_names().items():
+        yield f"python {module}.{name}"
+        yield from (f"python {module}.{name}.{member}" for member in members)
+
+
+def is_promised(line, manual):
+    """Return whether users can know of a line. Only the manual makes a route, variable or message public."""
+    kind, _, name = line.partition(" ")
+    if kind == "route":
+        path = re.escape(name).replace(r"\{\}", r"[^/\s]+")
+        # The table of permissions has every route, after "GET ". The API has its own document.
+        return not name.startswith("/api/v1/") and re.search(rf"(?<!GET ){path}[`?)\s]", manual) is not None
+    if kind in ("variable", "message"):
+        return re.search(rf"\b{re.escape(name)}(?!\w)", manual) is not None
+    return True
 
 
 def of_reference(text: str) -> Iterator[str]:
@@ -141,19 +193,43 @@ def of_reference(text: str) -> Iterator[str]:
             yield f"{section} {found[1]} = {found[2]}"
 
 
-def of_configuration(value: Any, folder: Path, at: str = "") -> Iterator[tuple[str, str]]:
-    """Yield each field of a configuration and its value as text. Paths are relative to `folder`."""
+def of_configuration(config, folder):
+    """Return the value of each option under its key, such as "clusters[prod] label = Shop". Paths are relative."""
+    lines = set()
+    for field in dataclasses.fields(config):
+        if field.compare and field.name not in SOURCES:
+            lines.update(_of_value(getattr(config, field.name), field.name))
+    return {line.replace(f"{folder}/", "") for line in lines}
+
+
+def _of_value(value, at):
     if dataclasses.is_dataclass(value):
-        for field in dataclasses.fields(value):
-            if field.compare and field.name not in SOURCES:
-                yield from of_configuration(getattr(value, field.name), folder, f"{at}.{field.name}")
-    elif isinstance(value, tuple) and value and all(map(dataclasses.is_dataclass, value)):
-        for number, each in enumerate(value):
-            yield from of_configuration(each, folder, f"{at}[{getattr(each, 'name', number)}]")
+        yield from _of_fields(value, at)
+    elif _is_list_of_sections(value):
+        for each in value:
+            yield from _of_value(each, f"{at}[{each.name}]")
     elif isinstance(value, Mapping) and value:
         for key, each in value.items():
-            yield from of_configuration(each, folder, f"{at}[{key}]")
+            yield from _of_value(each, f"{at}[{key}]")
     elif isinstance(value, frozenset | set):
-        yield at, str(sorted(map(str, value)))
+        yield f"{at} = {sorted(map(str, value))}"
+    elif isinstance(value, tuple) and value and all(map(dataclasses.is_dataclass, value)):
+        for each in value:
+            yield from _of_value(each, at)
     else:
-        yield at, str(value).replace(f"{folder}/", "")
+        yield f"{at} = {value}"
+
+
+def _of_fields(value, at):
+    """The names of fields are internal, and so is what a section has beside its options and further sections."""
+    is_section = bool(options_of(type(value)))
+    for field in dataclasses.fields(value):
+        content = getattr(value, field.name)
+        if options := field.metadata.get("options"):
+            yield from _of_value(content, f"{at} {options[0].key}")
+        elif field.compare and (not is_section or dataclasses.is_dataclass(content) or _is_list_of_sections(content)):
+            yield from _of_value(content, at)
+
+
+def _is_list_of_sections(value):
+    return isinstance(value, tuple) and bool(value) and all(hasattr(each, "name") for each in value)

@@ -1,7 +1,8 @@
 """Record what this version promises and stores, before it's released: python -m tests.release.record
 
 The recordings of the newest version in tests/data/releases are opened or read with today's code, and saved for the
-version in zkdash/__init__.py. rows.py has the rows of new tables, and awkward.toml has further configurations.
+version in zkdash/__init__.py. Of the one before, only what it stored is kept. rows.py has the rows of new tables, and
+awkward.toml has further configurations.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import io
 import json
 import lzma
 import os
+import re
 import shutil
 import sqlite3
 import ssl
@@ -26,6 +28,7 @@ from sqlalchemy import Table, delete, insert, select
 import zkdash
 from tests.release import awkward, promises, titles
 from tests.release.rows import ROWS
+from tests.support.advice import MANUAL
 from tests.support.website.routes import api_document
 from tests.support.website.site import running_site
 from zkdash.config import load
@@ -34,6 +37,7 @@ from zkdash.store.schema import Connection, metadata
 
 ROOT = Path(__file__).parents[2]
 RELEASES = ROOT / "tests/data/releases"
+STORED = ("store.sqlite.xz", "state.tar.xz")
 SYSTEM_CA_FILE = "/etc/ssl/certs/ca-certificates.crt"
 """Stands for the system's file of authorities, which `sslrootcert=system` is read as, and which differs by machine."""
 
@@ -51,29 +55,47 @@ def main() -> None:
     before = RELEASES / [name for name in versions() if name != version][-1]
     target = RELEASES / version
     target.mkdir(exist_ok=True)
-    configurations = target / "configurations.tar.xz"
-    if not configurations.exists():
-        shutil.copy(before / configurations.name, configurations)
+    for name in ("configurations.tar.xz", "extensions"):
+        if not (target / name).exists():
+            (before / name).rename(target / name)
+
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        save(target / "store.sqlite.xz", upgraded(before / "store.sqlite.xz", folder / "zkdash.sqlite"))
-        save(target / "values.json.xz", as_json(values(configurations, folder)))
+        # Not zkdash.sqlite, which the site below would open: it requires the sign-in of zkdash setup.
+        save(target / "store.sqlite.xz", upgraded(before / "store.sqlite.xz", folder / "recorded.sqlite"))
+        save(target / "values.json.xz", as_json(values(target / "configurations.tar.xz", folder)))
         save(target / "awkward.json.xz", as_json(awkward.record_cases(folder / "awkward")))
-        (target / "interface.txt").write_text("\n".join(sorted(asyncio.run(interface(folder)))) + "\n")
+        (target / "interface.txt").write_text("\n".join(sorted(asyncio.run(promised_interface(folder)))) + "\n")
     save(target / "openapi.json.xz", as_json(api_document()))
     save(target / "titles.json.xz", as_json(titles.list_titles()))
     save(target / "message.json.xz", (ROOT / "docs/schemas/message.json").read_bytes())
     shutil.copy(ROOT / "etc/zkdash.conf", target)
 
+    for file in before.iterdir():
+        if file.name not in STORED:
+            file.unlink()
 
-async def interface(folder: Path) -> set[str]:
-    """Return the promised commands, metrics and URLs."""
-    async with running_site(folder, "a") as site:
-        assert site.client.app is not None
+
+async def promised_interface(folder):
+    """Return what the manual shows of the interface. Its upgrade notes also name what is gone."""
+    manual = "".join(page.read_text() for page in (ROOT / "README.md", *MANUAL) if page.stem != "upgrade-notes")
+    urls = [url for url in re.findall(r"`(/[\w/.-]*\?[^`\s…]+)`", manual) if not url.startswith("/api/")]
+    return {line for line in await interface(folder, urls) if promises.is_promised(line, manual)}
+
+
+async def interface(folder, urls):
+    """Return the commands, metrics, routes and names of this version, and those of the URLs that open."""
+    async with running_site(folder, "prod") as site:
+        lines = {*promises.of_site(site.client.app), *promises.of_source(), *promises.of_python()}
+        for url in urls:
+            async with site.client.get(url) as response:
+                if response.ok:
+                    lines.add(f"url {url}")
+
         ignored = io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
         without_own_database = patch.dict(os.environ, STATE_DIRECTORY=str(folder / "state"))
         with without_own_database, contextlib.redirect_stdout(ignored), contextlib.redirect_stderr(ignored):
-            return {*promises.of_site(site.client.app), *promises.of_command_line()}
+            return lines | set(promises.of_command_line())
 
 
 def save(path: Path, content: bytes) -> None:
@@ -120,20 +142,20 @@ def unpack(file: Path, folder: Path) -> None:
         archive.extractall(folder)  # noqa: S202 - the archives are zkdash's own
 
 
-def values(configurations: Path, folder: Path) -> dict[str, dict[str, str]]:
-    """Return what this version reads from the recorded configurations: {configuration: {field: value}}."""
+def values(configurations: Path, folder: Path) -> dict[str, list[str]]:
+    """Return what this version reads from each of the recorded configurations."""
     unpack(configurations, folder)
-    return {case.name: values_of(case, folder) for case in sorted(folder.glob("configurations/*"))}
+    return {case.name: sorted(values_of(case, folder)) for case in sorted(folder.glob("configurations/*"))}
 
 
-def values_of(case: Path, folder: Path) -> dict[str, str]:
+def values_of(case: Path, folder: Path) -> set[str]:
     """Return what this version reads from one recorded configuration. Raises ConfigError."""
     given = json.loads((case / "case.json").read_text())
     files = [case / file for file in given["files"]]
     ca_paths = ssl.get_default_verify_paths()._replace(cafile=SYSTEM_CA_FILE)
     with patch.object(ssl, "get_default_verify_paths", return_value=ca_paths):
         config = load(files, given["environ"], given["clusters"], **given["k"])
-    return dict(promises.of_configuration(config, folder))
+    return promises.of_configuration(config, folder)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import re
 import sqlite3
-import tomllib
 from importlib import import_module
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 
 from docs.manual import reference
 from docs.pictures.scene import LABELS, make_history
+from tests.release.promises import list_public_names
 from tests.support.advice import MANUAL
 from zkdash.demo.measuring import Measurement
 from zkdash.features.help.manual import load_manual_parts
@@ -98,12 +98,6 @@ def test_messages_are_only_named_in_their_topics() -> None:
         assert not re.findall(r'(?<!Topic\()"[A-Z]\w+\.[\w/]+!"', file.read_text()), file
 
 
-def list_public_names() -> set[tuple[str, str]]:
-    page = (ROOT / "docs/reference/extending.md").read_text()
-    rows = re.findall(r"^\| `(zkdash[\w.]*)` \| (.*) \|$", page, re.MULTILINE)
-    return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
-
-
 def list_members(owner: object) -> set[str]:
     """Return the names in a module or class, including the attributes that methods of zkdash's classes assign."""
     members = set(dir(owner))
@@ -114,17 +108,14 @@ def list_members(owner: object) -> set[str]:
     return members
 
 
-def test_released_names_stay_and_keep_their_members() -> None:
-    promised = tomllib.loads((ROOT / "tests/data/releases/members.toml").read_text())
-    for module, members_by_name in promised.items():
-        for name, members in members_by_name.items():
-            assert set(members) <= list_members(getattr(import_module(module), name)), f"{module}.{name}"
+def test_public_names_have_their_members() -> None:
+    for (module, name), members in list_public_names().items():
+        assert set(members) <= list_members(getattr(import_module(module), name)), f"{module}.{name}"
 
 
-def test_public_names_can_be_imported() -> None:
+def test_plugins_import_only_public_names() -> None:
     public = list_public_names()
-    assert [(module, name) for module, name in public if not hasattr(import_module(module), name)] == []
-
-    for file in (ROOT / "tests/data/releases").glob("*/extensions/**/*.py"):
+    files = [*ROOT.glob("tests/data/releases/*/extensions/**/*.py"), *ROOT.glob("docs/examples/**/*.py")]
+    for file in files:
         for module, names in re.findall(r"^from (zkdash\S*) import (.*)$", file.read_text(), re.MULTILINE):
-            assert {(module, name) for name in names.split(", ")} <= public, file
+            assert {(module, name) for name in names.split(", ")} <= public.keys(), file

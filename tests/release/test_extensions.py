@@ -1,6 +1,6 @@
-"""A notifier and an application that somebody wrote for a released version work with this one.
+"""A notifier and an application that somebody wrote for the last release work with this one.
 
-They are in tests/data/releases/VERSION/extensions, and never change. 0.1.0 couldn't be extended.
+They are in tests/data/releases/VERSION/extensions.
 """
 
 from __future__ import annotations
@@ -28,9 +28,8 @@ timeout = 1m
 """
 
 
-@pytest.mark.parametrize("version", versions()[1:])
-def test_own_notifier_sends_and_own_application_is_shown(version: str, tmp_path: Path) -> None:
-    shutil.copytree(RELEASES / version / "extensions", tmp_path, dirs_exist_ok=True)
+def test_own_notifier_sends_and_own_application_is_shown(tmp_path: Path) -> None:
+    shutil.copytree(RELEASES / versions()[-1] / "extensions", tmp_path, dirs_exist_ok=True)
 
     with HookSink().serving() as gateway:
         (tmp_path / "zkdash.conf").write_text(ROUTE.format(url=gateway.url))

@@ -40,6 +40,6 @@ def test_recorded_values_do_not_name_this_machines_authorities(tmp_path: Path, m
     case = {"files": ["zkdash.conf"], "environ": {"HOME": "/home/ada"}, "clusters": [], "k": {}}
     (tmp_path / "case.json").write_text(json.dumps(case))
 
-    url = values_of(tmp_path, tmp_path)[".store.url"]
+    (url,) = (line for line in values_of(tmp_path, tmp_path) if line.startswith("store url = "))
 
     assert url.endswith(Path(SYSTEM_CA_FILE).name)

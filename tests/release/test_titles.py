@@ -1,14 +1,13 @@
-"""Notifications keep the titles that they had in each release since 1.3.0. changes.toml excuses no difference."""
+"""Notifications keep the titles that they had in the last release. changes.toml excuses no difference."""
 
 from __future__ import annotations
 
 import json
 import lzma
-from pathlib import Path
 
 import pytest
 
-from tests.release.record import RELEASES, ROOT
+from tests.release.record import RELEASES, ROOT, versions
 from tests.release.titles import list_titles
 
 pytestmark = pytest.mark.slow
@@ -22,9 +21,8 @@ WRITTEN_BY_SERVICES = (
 """Only a running service sends these titles, so they are pinned as they stand in the source."""
 
 
-@pytest.mark.parametrize("file", sorted(RELEASES.glob("*/titles.json.xz")), ids=lambda file: file.parent.name)
-def test_notifications_keep_their_titles(file: Path) -> None:
-    released = json.loads(lzma.decompress(file.read_bytes()))
+def test_notifications_keep_their_titles() -> None:
+    released = json.loads(lzma.decompress((RELEASES / versions()[-1] / "titles.json.xz").read_bytes()))
     current = list_titles()
 
     assert {situation: current.get(situation) for situation in released} == released

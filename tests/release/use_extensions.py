@@ -11,23 +11,7 @@ import sys
 from pathlib import Path
 from types import SimpleNamespace
 
-import jinja2
-
 from zkdash.alerts import notifiers
-from zkdash.apps import systems
-
-
-def install(folder: Path) -> None:
-    """Let zkdash find the files in the folder: as an installed package or, before 1.3.0, as if among its own."""
-    if any(folder.glob("*.dist-info")):
-        sys.path.append(str(folder))
-        return
-
-    (folder / "zkdash/alerts/notifiers/template_worker.py").symlink_to(
-        Path(notifiers.__path__[0], "template_worker.py")
-    )
-    notifiers.__path__.append(str(folder / "zkdash/alerts/notifiers"))
-    systems.__path__.append(str(folder / "zkdash/apps/systems"))
 
 
 async def notify(folder: Path) -> None:
@@ -39,11 +23,11 @@ async def notify(folder: Path) -> None:
     assert not result.error, result
 
 
-async def render_application(folder: Path) -> str:
+async def render_application() -> str:
     from tests.support.builders.models import statuses_of
     from tests.support.servers.replay import Captured
     from zkdash.web.components.applications import build_application_url
-    from zkdash.web.core.rendering import environment, fragment
+    from zkdash.web.core.rendering import fragment
 
     znodes = (
         Captured("/shop", b"", 0, 1, 2),
@@ -53,7 +37,6 @@ async def render_application(folder: Path) -> str:
     )
     (status,) = await statuses_of(znodes, "shop")
 
-    environment().loader = jinja2.ChoiceLoader([environment().loader, jinja2.FileSystemLoader(folder / "templates")])
     cluster = SimpleNamespace(name="prod", label="Production", status=SimpleNamespace(state="CONNECTED"))
     return fragment(
         "apps/_application.html",
@@ -67,9 +50,9 @@ async def render_application(folder: Path) -> str:
 
 def main() -> None:
     folder = Path(sys.argv[1])
-    install(folder)  # before anything is imported that lists the notifiers or applications
+    sys.path.append(str(folder))  # before anything is imported that lists the notifiers or applications
     asyncio.run(notify(folder))
-    sys.stdout.write(asyncio.run(render_application(folder)))
+    sys.stdout.write(asyncio.run(render_application()))
 
 
 if __name__ == "__main__":

@@ -7,10 +7,9 @@ import lzma
 import sqlite3
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
-from sqlalchemy import MetaData, Table, create_engine, event, select, text
+from sqlalchemy import select, text
 
 from tests.release.record import RELEASES
 from zkdash.access.sharing import SavedViews, ShareLinks
@@ -18,7 +17,7 @@ from zkdash.alerts.silences import Silence
 from zkdash.common.tags import ClusterIdentity
 from zkdash.store import Store
 from zkdash.store.queries import fetch
-from zkdash.store.schema import HEAD, metadata, silences
+from zkdash.store.schema import silences
 
 OF_ACCESS = (
     "INSERT INTO saved_views VALUES (1, 'mine', '/', 'Ada', 0, 'Ada', 0)",
@@ -81,34 +80,6 @@ async def test_an_upgrade_that_only_added_something_can_be_rolled_back(store: St
     await store.open()
     async with store.begin() as connection:
         assert await connection.scalar(text("SELECT version_num FROM alembic_version")) == "9999"
-
-
-@pytest.mark.parametrize("store_url", [pytest.param("postgresql", marks=pytest.mark.postgresql)], indirect=True)
-async def test_tables_of_the_first_release_are_upgraded_on_postgresql(store: Store, tmp_path: Path) -> None:
-    """They are those of a recorded store, which is an SQLite file."""
-    path = tmp_path / "zkdash.sqlite"
-    first_release(path)
-    released = MetaData()
-    event.listen(Table, "column_reflect", as_generic)
-    try:
-        released.reflect(create_engine(f"sqlite:///{path}"))
-    finally:
-        event.remove(Table, "column_reflect", as_generic)
-    async with store.begin() as connection:
-        await connection.execute(text("DROP SCHEMA public CASCADE"))
-        await connection.execute(text("CREATE SCHEMA public"))
-        await connection.run_sync(released.create_all)
-        await connection.execute(text("INSERT INTO alembic_version VALUES ('0006')"))
-    await store.close()
-    await store.open()
-    async with store.begin() as connection:
-        assert await connection.scalar(text("SELECT version_num FROM alembic_version")) == HEAD
-        for table in metadata.tables.values():
-            await connection.execute(select(table))
-
-
-def as_generic(_inspector: object, _table: object, column: dict[str, Any]) -> None:
-    column |= {"type": column["type"].as_generic(), "default": None}
 
 
 @pytest.mark.slow

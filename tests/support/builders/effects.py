@@ -32,6 +32,10 @@ class Effect:
         """`groups` are a proxy's header."""
         return self._access.permissions(user, read_groups_header([groups])).sees(cluster, path)
 
+    def denies(self, user, group="", cluster="prod", path="/"):
+        grants = self._access.permissions(user, (group,) if group else ()).grants
+        return any(grant.is_denial and grant.covers(cluster, path) for grant in grants)
+
     def list_routes(self, rule, subject=""):
         """Return the routes that get a critical alert of the first cluster while all silences are active."""
         cluster = self.config.clusters[0]

@@ -1,1 +1,0 @@
-"""A company's plugins, as a package with entry points."""

@@ -58,7 +58,7 @@ from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
 
-L = get_logger("zkdash.app")  # its name in released versions
+L = get_logger(__name__)
 
 
 class Platform:

@@ -14,7 +14,7 @@ from zkdash.common.log import get_logger
 from zkdash.znodes.formats.registry import may_be_packed
 from zkdash.zookeeper import paths
 
-L = get_logger("zkdash.apps.service")  # its name in released versions
+L = get_logger(__name__)
 MAX_ZNODES_IN_EVENT_LOOP = 1000
 """Larger applications, and those with compressed data, are parsed in a thread."""
 

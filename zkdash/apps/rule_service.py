@@ -43,7 +43,7 @@ from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
-L = get_logger("zkdash.apps.rules")  # its name in released versions
+L = get_logger(__name__)
 RECONFIGURED_REASON = "No longer checked after a configuration change"
 GONE_REASON = "The application no longer exists"
 EVALUATION_INTERVAL_S = 5.0

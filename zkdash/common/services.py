@@ -10,7 +10,7 @@ from zkdash.common.bus import Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Work, cancel
 
-L = get_logger("zkdash.common.tasks")  # its name in released versions
+L = get_logger(__name__)
 RESTART_DELAY_S = 10.0
 """How long a service waits before it starts failed background work again."""
 Stop = Callable[[], Awaitable[object]]

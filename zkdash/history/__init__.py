@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from zkdash.config.store import SamplesConfig
     from zkdash.ensemble.samples import Sample
 
-L = get_logger("zkdash.ensemble.history")  # its name in released versions
+L = get_logger(__name__)
 GATHER_S = 5.0
 _MAX_QUEUED_SAMPLES = 20_000
 """How many samples are queued if the store fails. Beyond that, the oldest are dropped."""

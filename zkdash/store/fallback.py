@@ -32,7 +32,7 @@ from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, Worker, WriteProblem
 
-L = get_logger("zkdash.store.workers")  # people's log filters know this name
+L = get_logger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 _BEGIN_TIMEOUT_S = 5.0

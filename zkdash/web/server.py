@@ -36,7 +36,7 @@ from zkdash.web.https import HttpsEntrance
 from zkdash.web.site import Site
 from zkdash.zookeeper.addresses import server_name
 
-L = get_logger("zkdash.web.app")  # its name in released versions, which filters of logs may rely on
+L = get_logger(__name__)
 IDLE_S = 20.0
 """A connection is closed if no complete request head arrives for this long."""
 UNREAD_S = 30.0

@@ -228,7 +228,7 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
     assert 'zkdash_recorder_trouble{cluster="fails"} 1.0' in await site.text("/metrics")
     recorder.problem = ""
     site.bus.PubSub.publish("Application.tick!")
-    assert [one.message for one in caplog.records if one.name == "zkdash.recorder.service"] == [
+    assert [one.message for one in caplog.records if one.name == "zkdash.features.recorder.service"] == [
         "Not all znode changes are being recorded.",
         "Recording of znode changes resumed.",
     ]

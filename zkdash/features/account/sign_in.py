@@ -37,7 +37,7 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for
 
 WRONG_CREDENTIALS = "Incorrect username or password."
-L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
+L = get_logger(__name__)
 CALLBACK_PATH = "/sign-in/callback"
 MAX_NEXT_URL_CHARS = 1000
 MAX_FLOW_COOKIES_BYTES = 5000

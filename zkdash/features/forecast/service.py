@@ -42,7 +42,7 @@ from zkdash.zookeeper.paths import is_within
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
-L = get_logger("zkdash.ensemble.forecast_service")  # its name in released versions
+L = get_logger(__name__)
 MAX_FORECAST_AGE_MS = 15_000
 """Opening a page about forecasts refreshes older ones."""
 MAX_REFRESHES_PER_REQUEST = 10

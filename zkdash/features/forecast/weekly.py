@@ -20,7 +20,7 @@ from zkdash.features.forecast.service import ForecastService, merge_by_ensemble
 from zkdash.store.errors import StoreUnavailable
 from zkdash.zookeeper.facts import Clusters
 
-L = get_logger("zkdash.web.forecast.weekly")  # its name in released versions
+L = get_logger(__name__)
 POLL_INTERVAL_S = 900.0
 
 

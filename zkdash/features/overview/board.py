@@ -58,7 +58,7 @@ OWN_PROBLEM_TOPICS: tuple[Topic[...], ...] = (
     CONFIG_NOTICES_CHANGED,
 )
 """The messages about zkdash's own problems."""
-L = get_logger("zkdash.web.overview.board")  # its name in released versions
+L = get_logger(__name__)
 BOARD: web.AppKey[Board] = web.AppKey("board")
 
 

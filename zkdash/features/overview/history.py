@@ -44,7 +44,7 @@ LANES_MIN_INTERVAL_S = 1.0
 LANES_RETRY_DELAY_S = 5.0
 MAINTENANCE_READ_INTERVAL_S = 3600.0
 """Maintenance is read a day ahead, because it recurs without a change of its silence."""
-L = get_logger("zkdash.web.overview.board")  # its name in released versions
+L = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,7 +64,7 @@ from zkdash.zookeeper.pauses import KEPT_UP_S, choose_pause_s
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
-L = get_logger("zkdash.recorder.listening")  # its name in released versions
+L = get_logger(__name__)
 T = TypeVar("T")
 MIN_RECONNECT_DELAY_S = 0.25
 MAX_RECONNECT_DELAY_S = 60.0

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from zkdash.znodes.holders import MissingAnswer
     from zkdash.zookeeper.container import ClusterContainer
 
-L = get_logger("zkdash.recorder.service")  # its name in released versions
+L = get_logger(__name__)
 RETENTION_INTERVAL_S = 600.0
 """How often the size of the recorded changes is checked."""
 SHRINK_TO_FRACTION = 0.9

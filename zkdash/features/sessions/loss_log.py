@@ -34,7 +34,7 @@ from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import SESSIONS_SUBJECT
 
-L = get_logger("zkdash.sessions.service")  # its name in released versions
+L = get_logger(__name__)
 MAX_ANNOUNCEMENT_DELAY_MS = 60_000
 """If sessions keep ending, it's announced so much later."""
 LAST_EXPLANATION_DELAY_MS = EXPLANATION_DELAYS_MS[-1]

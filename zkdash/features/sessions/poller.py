@@ -21,7 +21,7 @@ from zkdash.zookeeper.admin.sessions import EXPIRED
 from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
-L = get_logger("zkdash.sessions.service")  # its name in released versions
+L = get_logger(__name__)
 POLLS_PER_TIMEOUT = 4
 MIN_POLL_INTERVAL_S = 0.5
 """The servers are asked four times in the shortest session timeout, between this and MAX_POLL_INTERVAL_S."""

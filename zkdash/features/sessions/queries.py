@@ -20,7 +20,7 @@ from zkdash.store.queries import delete_first, fetch, insert_one, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, losses
 
-L = get_logger("zkdash.store.losses")  # its name in released versions
+L = get_logger(__name__)
 MAX_TOTAL_BYTES = 256 << 20
 """The limit for the losses of all clusters together."""
 ROW_OVERHEAD_BYTES = 100

@@ -46,7 +46,7 @@ from zkdash.zookeeper.admin.pacing import CommandPacer
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
-L = get_logger("zkdash.ensemble.slowness_service")  # its name in released versions
+L = get_logger(__name__)
 COMPARED_SAMPLES = 4
 """How many full samples are compared: the first with the last. In between, there are enough quick probes."""
 CLIENT_COUNT_DURATION_S = 3.0

@@ -34,7 +34,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.live.viewers import close_websockets, websocket
 from zkdash.znodes.stat import hex_id
 
-L = get_logger("zkdash.web.api.events")  # its name in released versions
+L = get_logger(__name__)
 EVENTS_PER_READ = 500
 """How many events are read from the log at once."""
 SEND_TIMEOUT_S = 10.0

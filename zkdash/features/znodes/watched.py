@@ -33,7 +33,7 @@ from zkdash.zookeeper.topics import STATE_CHANGES
 
 WATCHED_ZNODES: web.AppKey[WatchedZnodes] = web.AppKey("znodes")
 READ_ERRORS = (ClusterUnavailable, InvalidPath, ReplyTooLarge, ZookeeperError)
-L = get_logger("zkdash.web.znodes.watched")  # its name in released versions
+L = get_logger(__name__)
 MIN_PAUSE_S = 0.1
 MAX_PAUSE_S = 2.0
 PAUSE_FACTOR = 5.0

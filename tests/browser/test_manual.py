@@ -1,16 +1,10 @@
-"""The manual in a browser: released links lead on, and its contents work on a phone."""
+"""The manual in a browser: its contents work on a phone."""
 
 from __future__ import annotations
 
 from playwright.sync_api import Page, expect
 
 from tests.support.processes.zkdash_process import ZkDashProcess
-
-
-def test_released_link_leads_to_the_moved_section(site: ZkDashProcess, page: Page) -> None:
-    page.goto(site.url("/help/alerts#deliveries"), wait_until="commit")
-    expect(page).to_have_url(site.url("/help/notifications#deliveries"))
-    expect(page.get_by_role("heading", name="Deliveries")).to_be_in_viewport()
 
 
 def test_links_of_the_contents_are_large_enough_for_a_finger(site: ZkDashProcess, page: Page) -> None:

@@ -15,7 +15,6 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash.features.help.manual import load_manual_pages, render_manual_page
 
 ROOT = Path(__file__).parents[3]
-RELEASED_LINKS = re.findall(r"(?m)^/help.*", (ROOT / "tests/data/help_links.txt").read_text())
 
 
 @pytest.fixture(scope="module")
@@ -54,18 +53,6 @@ def is_in_the_text(link: str, pages: dict[str, str]) -> bool:
     """Return whether a link leads to a page, or to one of its headings."""
     path, anchor = urldefrag(link)
     return path in pages and (not anchor or f' id="{anchor}"' in pages[path].partition("<article")[2])
-
-
-def follow_if_moved(link: str, pages: dict[str, str]) -> str:
-    path, anchor = urldefrag(link)
-    note = re.search(rf'manual__moved" id="{anchor}">[^<]*<a href="([^"]+)"', pages.get(path, ""))
-    return note[1] if note else link
-
-
-@READS
-async def test_every_released_link_leads_to_its_section(pages: dict[str, str]) -> None:
-    assert len(RELEASED_LINKS) > 100
-    assert [link for link in RELEASED_LINKS if not is_in_the_text(follow_if_moved(link, pages), pages)] == []
 
 
 @READS

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import pairwise
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.common.files import read_toml
 from zkdash.features.help.contents import Entry, Part, parse_contents
 from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.query import check_for_unknown_parameters
@@ -35,7 +34,6 @@ CODE_BLOCK = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 HEADING_BELOW_TITLE = re.compile(r"^##+ (.*)", re.MULTILINE)
 _PARSER_LOCK = threading.Lock()
 """mdurl, which the parser uses for links, fills its caches in a way that isn't thread-safe."""
-MOVED_SECTIONS: dict[str, dict[str, str]] = read_toml(__file__, "moved.toml")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,15 +45,6 @@ class ManualPage:
     headings: tuple[tuple[str, str], ...]
     file: str
     description: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class MovedSection:
-    """A section that a released manual had at `anchor`, and the URL and title of the page that has it now."""
-
-    anchor: str
-    url: str
-    title: str
 
 
 @cache
@@ -139,13 +128,6 @@ def _rewrite_link(token: Token, page_names: Collection[str]) -> None:
         del token.attrs["href"]
 
 
-def _find_moved_sections(name: str) -> Iterator[MovedSection]:
-    """Yield what has left a page. Browsers don't send the anchor, so the page itself has to lead there."""
-    for anchor, new_location in MOVED_SECTIONS.get(name, {}).items():
-        new_page = load_manual_pages()[new_location.partition("#")[0]]
-        yield MovedSection(anchor, site_url_for(f"/help/{new_location}"), new_page.title)
-
-
 async def show_contents(request: web.Request) -> web.Response:
     """GET /help"""
     check_for_unknown_parameters(request)  # validates the query string
@@ -161,7 +143,6 @@ async def show_page(request: web.Request) -> web.Response:
         raise web.HTTPNotFound(text="Page not found in the manual.")
 
     own_part = next(part for part in load_manual_parts() if any(entry.name == name for entry in part.entries))
-    moved = list(_find_moved_sections(name))
     return render(
         request,
         "help/manual.html",
@@ -169,5 +150,4 @@ async def show_page(request: web.Request) -> web.Response:
         html=await asyncio.to_thread(render_manual_page, pages[name]),
         parts=load_manual_parts(),
         own_part=own_part,
-        moved=moved,
     )

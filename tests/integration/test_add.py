@@ -101,7 +101,7 @@ def form(dash: ZkDashProcess, body: str) -> tuple[int, str]:
 
 def test_add_cluster_page_tests_the_address_and_shows_the_configuration(shared_dash: ZkDashProcess, tree: Tree) -> None:
     tree.make("/a")
-    status, text = form(shared_dash, f"name=new&label=New&servers={tree.server.address}&path={tree.root}")
+    status, text = form(shared_dash, f"name=new&label=New&servers={tree.server.address}{tree.root}")
     assert status == 200
     assert "zkdash can read the znodes." in text
     assert f"[zookeeper:new] servers = {tree.server.address}{tree.root} label = New" in " ".join(text.split())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import time
 import warnings
 from collections.abc import AsyncIterator, Iterator
@@ -190,11 +191,12 @@ async def test_flood_of_invalid_codes_causes_few_requests_to_the_provider(
 
     monkeypatch.setattr(provider, "_exchange_code_for_tokens", counted)
     flow = Flow("/")  # anybody can write this cookie
+    cookie = f"zkdash-way-{hashlib.sha256(flow.state.encode()).hexdigest()[:12]}={flow.to_cookie()}"
     answers = []
-    async with aiohttp.ClientSession(cookies={"zkdash-way": flow.to_cookie()}) as stranger:
+    async with aiohttp.ClientSession() as stranger:
         for _ in range(CODES_PER_ADDRESS + 5):
             url = site.client.make_url(f"/sign-in/callback?code=wrong&state={flow.state}")
-            async with stranger.get(url, headers={"Cookie": f"zkdash-way={flow.to_cookie()}"}) as answer:
+            async with stranger.get(url, headers={"Cookie": cookie}) as answer:
                 answers.append(answer.status)
     assert answers == [403] * CODES_PER_ADDRESS + [429] * 5
     assert len(asked) == CODES_PER_ADDRESS

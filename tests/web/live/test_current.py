@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
-from html import unescape
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +14,6 @@ from aiohttp import ClientWebSocketResponse, WSMsgType
 from tests.support.deadlines import patience_s
 from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may
 from tests.support.website.site import Site, close_code, message, message_with, running_site
 from tests.support.website.watching import looking_at
@@ -209,16 +207,6 @@ async def test_viewers_and_operators_each_get_their_own_forms(site: Site) -> Non
         door.person = may(grant(Role.VIEWER))
         async with await site.listen("/alerts/incidents/1") as viewer:
             assert '/acknowledge"' not in await message(viewer)
-
-
-async def test_page_of_an_earlier_version_is_reloaded(site: Site) -> None:
-    async with await site.listen("/frame", "/") as viewer:
-        content = (await heartbeat_where(viewer, bool))["content"]
-    assert content.startswith('<hx-partial id="poll"')
-    (url,) = Page(content).attribute("hx-get")
-    async with site.client.get(unescape(url), headers={"HX-Request": "true"}) as answer:
-        assert answer.headers["HX-Refresh"] == "true"
-    assert 'id="poll"' not in await site.text("/")
 
 
 @pytest.mark.parametrize("page", ["/clusters/prod/usage?", "/search?name=a&", "/compare?left=prod:/a&right=prod:/b&"])

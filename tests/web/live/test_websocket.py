@@ -45,11 +45,6 @@ def states(text: str) -> dict[str, str]:
     return dict(re.findall(r'<(?:article|tr) [^>]*id="cluster-([^"]+)"\s+data-state="([A-Z]+)"', text))
 
 
-async def test_frame_takes_pinned_clusters_by_their_released_name(tmp_path: Path) -> None:
-    async with running_site(tmp_path, *"abcdefghijklm") as site:
-        assert await site.text("/frame?own=m") == await site.text("/frame?pinned=m") != await site.text("/frame")
-
-
 @READS
 async def test_reads_for_an_open_page_can_wait_unlike_those_for_a_request(
     shared_site: Site, monkeypatch: pytest.MonkeyPatch
@@ -174,7 +169,7 @@ async def test_heartbeat_contains_the_time(monkeypatch: pytest.MonkeyPatch, tmp_
 async def test_page_that_is_missing_or_not_live_is_rejected(shared_site: Site) -> None:
     unknown = "page=nothing", "page=/nothing", "page=/clusters/nobody", "page=//evil.example", "page=/metrics"
 
-    for query in ["", "page=", *unknown, "page=/clusters/a/clients", "topic=overview", MANY]:
+    for query in ["", "page=", *unknown, "page=/clusters/a/clients", MANY]:
         with pytest.raises(WSServerHandshakeError) as refused:
             await shared_site.client.ws_connect(f"/live?{query}")
         assert refused.value.status == 400

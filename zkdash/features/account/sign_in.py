@@ -216,8 +216,6 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     query = {name: request.query.getall(name)[0] for name in request.query}
 
     cookie_name = _get_flow_cookie_name(request, query.get("state", ""))
-    if cookie_name not in request.cookies:
-        cookie_name = _get_flow_cookie_prefix(request)  # a version up to 1.4 may have started this sign-in
 
     next_url = url_for("/")
     try:

@@ -44,7 +44,7 @@ FIELD_BY_OPTION = {"auth": "password", "sasl": "password", "path": "servers"}
 async def submit_form(request: web.Request) -> web.Response:
     """POST /add-cluster"""
     require_trusted_user(request)
-    body = await read_form(request, (*FIELDS, "path", "do"))
+    body = await read_form(request, (*FIELDS, "do"))
     step = body["do"]
     if step not in ("", *Step):
         raise web.HTTPBadRequest(text=f"Invalid do. Allowed: {', '.join(Step)}.")
@@ -68,8 +68,6 @@ def _read_fields(body: Mapping[str, str]) -> tuple[ClusterForm, Problems]:
     typed["password"] = body["password"]  # with all of its spaces
     if typed["servers"]:
         typed["servers"] = body["servers"].strip().replace("\r\n", "\n")  # its lines may be several settings
-    if path := read_text_field(body, "path", MAX_FIELD_LENGTH, problems).strip("/"):  # a field until 1.8
-        typed["servers"] += f"/{path}"
     return ClusterForm(**typed), _to_fields(problems)
 
 

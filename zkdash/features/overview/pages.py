@@ -205,7 +205,7 @@ async def show_frame_updates(request: web.Request) -> web.Response:
     `pinned` and `recent` are the clusters in its sidebar, `awaited` is the one that an error page waits for, and
     `cluster` the one whose status is in its bar.
     """
-    pinned_names = request.query.getall("pinned", []) + request.query.getall("own", [])  # "own" is its former name
+    pinned_names = request.query.getall("pinned", [])
     pinned = tuple(dict.fromkeys(pinned_names))
     recent = tuple(name for name in dict.fromkeys(request.query.getall("recent", [])) if name not in pinned)
     pinned_and_recent = (pinned, recent)

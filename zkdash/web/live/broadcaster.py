@@ -34,8 +34,8 @@ class Broadcaster:
         self._has_unwritten = asyncio.Event()
         self._write_counter = Version()
 
-    def subscribe(self, viewer: Viewer, pages: Collection[OpenPage], **fields: str) -> None:
-        """Send all elements of the pages that are ready, a heartbeat with these further fields, and then each change.
+    def subscribe(self, viewer: Viewer, pages: Collection[OpenPage]) -> None:
+        """Send all elements of the pages that are ready, a heartbeat, and then each change.
 
         It's one step, so that no change is missed or sent twice.
         """
@@ -46,7 +46,7 @@ class Broadcaster:
         texts = [page.snapshot() for page in pages if page.snapshot()]
         frames = [to_text_frame(text, deflated=viewer.inflates) for text in texts]
         first_heartbeat = build_heartbeat(
-            pages, messages=audience.message_count, whole=True, version=get_assets().version, **fields
+            pages, messages=audience.message_count, whole=True, version=get_assets().version
         )
         viewer.write(b"".join([*frames, to_text_frame(first_heartbeat)]))
 

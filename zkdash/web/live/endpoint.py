@@ -22,9 +22,6 @@ MAX_PAGES = 8
 async def live_updates(request: web.Request) -> web.StreamResponse:
     """GET /live?page=…&page=…: a websocket with live updates, or the present state as an HTTP response."""
     refuse_foreign_origin(request)
-    if "topic" in request.query and not is_websocket(request):
-        return _respond_with_reload()
-
     addresses = list(dict.fromkeys(filter(None, request.query.getall("page", []))))
     if not 0 < len(addresses) <= MAX_PAGES:
         raise web.HTTPBadRequest(text=f"Specify 1 to {MAX_PAGES} pages: /live?page=/timeline")
@@ -35,19 +32,12 @@ async def serve_pages(request: web.Request, pages: Collection[web.Request]) -> w
     """Send the live elements of pages over a websocket, or once as an HTTP response."""
     if is_websocket(request):
         return await request.app[LIVE_PAGES].listen(request, pages)
-    if "HX-Request" in request.headers:  # only pages of earlier versions poll with htmx
-        return _respond_with_reload()
     return await request.app[LIVE_PAGES].poll(pages)
 
 
 def is_websocket(request: web.Request) -> bool:
     """Return whether the request asks for a websocket."""
     return bool(web.WebSocketResponse().can_prepare(request))
-
-
-def _respond_with_reload() -> web.Response:
-    """Return the response for a page that an earlier version of zkdash has rendered. It makes htmx reload the page."""
-    return web.Response(headers={"HX-Refresh": "true"})
 
 
 async def _to_live_page_request(request: web.Request, address: str) -> web.Request:

@@ -10,7 +10,6 @@ from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
 from typing import Any
 
 from aiohttp import WSCloseCode, web
-from markupsafe import Markup
 
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
@@ -21,7 +20,7 @@ from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, Live, SitePart
 from zkdash.web.core.assets import get_assets
-from zkdash.web.core.elements import LiveElements, collect_elements, to_hx_partial
+from zkdash.web.core.elements import LiveElements, collect_elements
 from zkdash.web.core.failures import LIVE_RETRY_DELAY_S, to_failure
 from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.rendering import fragment
@@ -122,11 +121,11 @@ class LivePages(SitePart):
             if self._stopping or (person is not None and not self._dashboard.access.is_still_valid(person)):
                 await close_websockets([response])  # while it waited for its pages
             else:
-                await self._serve(Viewer(request.transport, response), pages, request.path_qs)
+                await self._serve(Viewer(request.transport, response), pages)
         return response
 
-    async def _serve(self, viewer: Viewer, pages: Collection[OpenPage], url: str) -> None:
-        self.broadcaster.subscribe(viewer, pages, content=_render_reload_for_old_pages(url))
+    async def _serve(self, viewer: Viewer, pages: Collection[OpenPage]) -> None:
+        self.broadcaster.subscribe(viewer, pages)
         viewer.allow_backlog()
         try:
             if any(page.is_over for page in pages):
@@ -287,12 +286,3 @@ def stop_tasks(page: OpenPage) -> None:
     """Stop rendering a page, and following its source."""
     for task in page.tasks:
         task.cancel()
-
-
-def _render_reload_for_old_pages(url: str) -> str:
-    """Return markup that reloads a page of zkdash 1.1 or earlier, which lacks some of today's elements.
-
-    Only those pages have the element `poll`. It polls `url`, and `serve_pages` answers with a reload.
-    """
-    poller = Markup('<div hidden hx-get="{}" hx-trigger="load" hx-swap="none"></div>').format(url)
-    return to_hx_partial("poll", poller, "afterend")

@@ -20,6 +20,9 @@ from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.website.site import close_code
 from tests.support.website.team_views import LINK, team_form
+from zkdash.common.clock import now_ms
+from zkdash.features.alerts.maintenance_times import to_time_fields
+from zkdash.features.alerts.silence_schedule import Schedule
 
 TAGS = {
     "pay-eu": "env=prod, team=payments, region=eu-1",
@@ -193,8 +196,9 @@ def select_in_thresholds(folder, selector):
 @pytest.mark.parametrize(("number", "selector"), list(enumerate(TABLE)))
 def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, selector):
     dash, name, expected = root.dash, f"s{number}", TABLE[selector]
-    form = {"rules": "fsync", "lasts": "1h", "reason": "r", "maintenance": "yes", "public_message": f"form {name}"}
-    assert root.submit("/alerts/silences", clusters=selector, **form).status == 303
+    form = {"rules": "fsync", "reason": "r", "public_message": f"form {name}"}
+    form |= to_time_fields(Schedule(None, None, ""), now_ms())
+    assert root.submit("/alerts/maintenance", clusters=selector, **form).status == 303
     items = selector.split(", ")  # as somebody would fill a JSON list
     assert root.silence(items, maintenance=True, public_message=f"api {name}").status == 201
     dash.wait_for(lambda: list_in_maintenance(root, f"api {name}") >= expected, 0, "the silences")
@@ -207,7 +211,7 @@ def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, se
         "znode rule": {cluster for rule, cluster in list_firing(root) if rule == name},
         "thresholds": select_in_thresholds(tmp_path, selector),
         "configured silence": list_in_maintenance(root, f"config {name}"),
-        "silence form": list_in_maintenance(root, f"form {name}"),
+        "maintenance form": list_in_maintenance(root, f"form {name}"),
         "silence API": list_in_maintenance(root, f"api {name}"),
         "grant": Visitor(dash, f"granted-{name}").list_clusters(),
         "denial": ALL - Visitor(dash, f"denied-{name}").list_clusters(),

@@ -260,12 +260,6 @@ async def test_what_has_ended_or_is_no_maintenance_cannot_be_edited(site):
     assert "has ended" in await site.text(f"/alerts/maintenance/{ended.id}", 409)
 
 
-async def test_released_link_opens_the_form_with_its_fields(site):
-    async with site.client.get("/alerts/silences/new?clusters=orders&maintenance=yes&reason=disks&by=zoe") as response:
-        assert response.url.path == "/alerts/maintenance/new"
-        assert {"orders", "disks", "zoe"} <= set(Page(await response.text()).attribute("value"))
-
-
 @pytest.mark.parametrize(
     ("items", "unmatched"),
     [

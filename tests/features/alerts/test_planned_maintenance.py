@@ -24,9 +24,11 @@ from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.access import GrantConfig
 from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.features.alerts.maintenance_times import to_time_fields
+from zkdash.features.alerts.silence_schedule import Schedule
 
 MESSAGE = "Orders <b>may</b> be delayed."
-FORM = {"clusters": "orders", "lasts": "2h", "reason": "secret plan"}
+FORM = {"clusters": "orders", "reason": "secret plan", **to_time_fields(Schedule(None, None, ""), now_ms())}
 BODY = {"matchers": {"clusters": ["orders"]}, "lasts": "2h", "reason": "secret plan", "by": "ada"}
 TOMORROW = format_iso_time(now_ms() + DAY_MS)[:16]
 GRANTS = (
@@ -77,9 +79,7 @@ async def read_part(site, url, element_id, tag):
 
 @pytest.mark.main_way
 async def test_form_and_api_create_maintenance_that_is_listed_and_audited(site):
-    await site.client.post(
-        "/alerts/silences", data=FORM | {"maintenance": "yes", "public_message": MESSAGE}, headers=OURS
-    )
+    await site.client.post("/alerts/maintenance", data=FORM | {"public_message": MESSAGE}, headers=OURS)
     await site.client.post("/api/v1/silences", json=BODY | {"maintenance": True, "public_message": MESSAGE})
     await site.client.post("/api/v1/silences", json=BODY)
 
@@ -105,15 +105,6 @@ async def test_api_names_the_invalid_field(site, fields, wrong):
 
     assert response.status == 400
     assert wrong in str((await response.json())["errors"])
-    assert await site.platform.alerts.silences() == []
-
-
-async def test_released_form_refuses_a_public_message_without_maintenance(site):
-    response = await site.client.post("/alerts/silences", data=FORM | {"public_message": MESSAGE}, headers=OURS)
-
-    text = Page(await response.text()).text
-    assert response.status == 400
-    assert "Only planned maintenance has a public message" in text
     assert await site.platform.alerts.silences() == []
 
 

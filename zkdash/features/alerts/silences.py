@@ -37,7 +37,6 @@ from zkdash.features.alerts.cluster_picker import (
     read_form_with_picker,
 )
 from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
-from zkdash.features.alerts.maintenance_times import to_time_fields
 from zkdash.features.alerts.silence_dialog import apply_scope, assess_outage, list_choices, render_dialog
 from zkdash.features.alerts.silence_preview import preview_silence
 from zkdash.features.alerts.silence_schedule import (
@@ -71,18 +70,16 @@ from zkdash.web.core.permissions import get_permissions, require_person, safe_re
 from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_id
 from zkdash.web.core.rendering import fragment, is_partial, render
 from zkdash.web.core.selectors import read_selector_field
-from zkdash.web.core.urls import url_for, url_for_silence, with_query
+from zkdash.web.core.urls import url_for, url_for_silence
 from zkdash.web.core.visibility import visible_to
 
 _MAX_ENDED_LISTED = 50
 """The maximum number of ended silences in the list."""
 MATCHER_FIELDS = ("clusters", "rules", "severities", "subjects", "labels")
-_MAINTENANCE_FIELDS = ("maintenance", "public_message")
 _FORM_FIELDS = (
     *MATCHER_FIELDS,
     *PICKER_FIELDS,
     *SCHEDULE_FIELDS,
-    *_MAINTENANCE_FIELDS,
     "reason",
     "by",
     "everything",
@@ -100,7 +97,7 @@ _MORE_FILTERS = ("rules", "severities", "subjects")
 """The fields in the collapsible part of the form, which is open if one of them is used."""
 _SEPARATOR = re.compile(r"(?<!\[),|,(?!\])")
 """A comma, except in "[,]", which is how a pattern matches one."""
-JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by", *_MAINTENANCE_FIELDS)
+JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by", "maintenance", "public_message")
 _CHOOSE_SERVER = "Select at least one server."
 UNWRITABLE_DATABASE = (
     "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
@@ -165,8 +162,6 @@ async def show_form(request: web.Request) -> web.Response:
     with suppress(ValueError):  # the preview shows the error
         # A link means the same for everybody who opens it.
         form.typed["window"] = add_missing_zones(form.typed["window"], form.typed["zone"] or "UTC")
-    if form.is_maintenance:
-        raise web.HTTPFound(_url_of_maintenance_form(form))
 
     visible = visible_to(request)
     clusters = form.typed["clusters"].split(", ")
@@ -192,16 +187,6 @@ def _keep_operated(request: web.Request, text: str) -> str:
     operated = list(filter(get_permissions(request).can_operate, names))
     is_list_of_names = all(visible_to(request).clusters.get(name) is not None for name in names)
     return ", ".join(operated) if is_list_of_names and operated else text
-
-
-def _url_of_maintenance_form(form: SilenceForm) -> str:
-    """Return where a link leads that fills in this form as a maintenance. Invalid times are left out."""
-    fields = {name: form.typed[name] for name in (*MATCHER_FIELDS, "public_message", "reason", "by")}
-    problems: dict[str, str] = {}
-    schedule = parse_form_schedule(form.typed, problems)
-    if any(form.typed[name] for name in SCHEDULE_FIELDS) and not problems:
-        fields |= to_time_fields(schedule, now_ms())
-    return with_query(url_for("/alerts/maintenance/new"), fields)
 
 
 def _read_form_from_url(request: web.Request) -> SilenceForm:
@@ -401,10 +386,6 @@ class SilenceForm:
         self.is_everything = False
 
     @property
-    def is_maintenance(self) -> bool:
-        return self.typed["maintenance"] == "yes"
-
-    @property
     def has_unreadable_clusters(self) -> bool:
         """Whether the matchers lack what was entered for clusters, and would therefore match all."""
         return not self.parse_matchers().clusters and bool(self.typed["clusters"].strip(", "))
@@ -432,12 +413,9 @@ class SilenceForm:
         self.check_matchers(matchers)
         if self.lacks_servers:
             self.problems["servers"] = _CHOOSE_SERVER
-        if self.typed["maintenance"] not in ("yes", "no", ""):
-            self.problems["maintenance"] = "maintenance must be yes or no."
 
         schedule = parse_form_schedule(self.typed, self.problems)
-        fields = {**self.typed, "maintenance": self.is_maintenance}
-        return parse_draft(fields, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
+        return parse_draft(self.typed, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
 
     def check_matchers(self, matchers: Matchers) -> None:
         """Add an error if there are no filters, or if they match everything and the user hasn't confirmed that."""

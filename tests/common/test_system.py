@@ -37,8 +37,11 @@ def test_data_is_decoded_without_a_memory_limit():
 
 @pytest.mark.slow
 def test_template_is_rendered_without_a_memory_limit():
-    request = json.dumps({"template": "{{ type }}", "values": {"type": "test"}})
-    assert run_like_macos("-m", "zkdash.alerts.notifiers.template_worker", stdin=request) == '{"text": "test"}'
+    script = (
+        "import asyncio; from zkdash.alerts.notifiers.webhook import render;"
+        "print(asyncio.run(render('{{ type }}', {'type': 'test', 'data': {}})))"
+    )
+    assert run_like_macos("-c", script).strip() == "test"
 
 
 @pytest.mark.skipif(resource.getrlimit(resource.RLIMIT_NOFILE)[1] in range(10_241), reason="the hard limit is lower")

@@ -44,11 +44,6 @@ class ChildNames:
         """Return whether a znode exists, according to its parent's list of children."""
         return path == "/" or paths.last_name(path) in self.get_children(paths.parent(path) or "/")
 
-    # Signatures in extensions use the names of earlier releases.
-    of = get_children
-    known = was_listed
-    has = exists
-
 
 Signature = Callable[[ChildNames, str], bool]
 """A function that checks whether an application is at a path, using the names of its children and grandchildren."""

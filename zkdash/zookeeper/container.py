@@ -249,11 +249,6 @@ class ClusterContainer(ZooKeeperContainer):
         """Queue a signal from the session, so that signals from hundreds of clusters at once don't block other work."""
         self.work_queue.do(partial(self._apply_signal, signal))
 
-    # Earlier names, which docs/reference/extending.md promises to keep.
-    relabel = apply_if_only_label_changed
-    end = stop_watching
-    heard = queue_signal
-
     def _apply_signal(self, signal: Signal) -> None:
         previous = self._status
         if previous is not None and previous.cause is Cause.STOPPED:

@@ -99,7 +99,7 @@ async def show_application(request: web.Request) -> web.Response:
         model=status.model,
         is_refreshing=shown.is_refreshing,
         path="" if is_whole_application else shown.path,
-        url=build_application_url,  # the templates of people's own applications use this name
+        url=build_application_url,
         clients=connections_by_session,
     )
 

@@ -14,7 +14,6 @@ from aiohttp import web
 
 from zkdash.common.bus import Bus, Topic
 from zkdash.common.services import Service
-from zkdash.zookeeper.topics import STATE_TOPICS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -102,8 +101,6 @@ class SitePart(Service):
         self._bus = dashboard.bus
 
 
-STATE_MESSAGES = tuple(topic.name for topic in STATE_TOPICS)
-"""The documentation of 1.1 told pages to import this, so it stays. Use STATE_TOPICS."""
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
 SERVER_QUERIES: web.AppKey[ServerQueries] = web.AppKey("server queries")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")
@@ -132,12 +129,6 @@ class Live:
     """Whether it shows outages and is rendered from memory. It then never waits for pages that aren't urgent."""
     guard: Callable[[web.Request], Awaitable[object]] | None = None
     """Runs when access may have changed. It can call `end_updates` and render what the page shows from then on."""
-
-    def __post_init__(self) -> None:
-        """Accept the names of messages, which pages that were written for 1.1 pass instead of topics."""
-        topics_or_names: tuple[Topic[...] | str, ...] = self.topics
-        topics = tuple(Topic(topic) if isinstance(topic, str) else topic for topic in topics_or_names)
-        object.__setattr__(self, "topics", topics)
 
 
 class ShareMode(Enum):

@@ -48,7 +48,7 @@ ENV PATH=/opt/zkdash/bin:$PATH \
 USER 10001:10001
 WORKDIR /var/lib/zkdash
 VOLUME /var/lib/zkdash
-EXPOSE 2180 8080
+EXPOSE 2180
 HEALTHCHECK --interval=10s --timeout=5s --start-period=20s --retries=3 \
     CMD ["python", "-c", "import urllib.request as u; u.build_opener(u.ProxyHandler({})).open('http://127.0.0.1:2180/healthz', timeout=4)"]
 # Clusters named behind it are watched beside those of the file. Commands work, too: docker run zkdash check

@@ -40,7 +40,7 @@ pytestmark = pytest.mark.slow
 URL = "https://zk.example.com:2180"
 EVERYWHERE = (("0.0.0.0", 2180),)  # noqa: S104 - nothing listens
 HEAD_OF_1_7 = "0038"
-IMAGE = "[web]\nlisten = 0.0.0.0:2180, 0.0.0.0:8080\nwithout_sign_in = anyone may look and silence alerts\n"
+IMAGE = "[web]\nlisten = 0.0.0.0:2180\nwithout_sign_in = anyone may look and silence alerts\n"
 ADDRESS_BY_HOST = {"zk.example.com": "192.0.2.1", "other.example.com": "192.0.2.2", "laptop": "127.0.1.1"}
 ADDRESS_BY_HOST["192.0.2.7"] = "192.0.2.7"
 

@@ -41,7 +41,7 @@ def test_sign_in_is_added_in_a_mounted_file(
 
     assert main([*entry_point, "user", "add", "ada"]) == 0
     assert main([*entry_point, "check", "--strict"]) == 0
-    assert "http://0.0.0.0:8080 (sign-in: basic)\n" in capsys.readouterr().out
+    assert "http://0.0.0.0:2180 (sign-in: basic)\n" in capsys.readouterr().out
     assert load_here([Path(entry_point[1])], {"PUBLIC_URL": ""}).web == without_sign_in.web  # so it needs no restart
 
 

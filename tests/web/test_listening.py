@@ -7,6 +7,7 @@ import errno
 import socket
 import threading
 import time
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -68,6 +69,22 @@ async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, h
         str(refused.value)
         == f"can't listen on {host}:{port}: {why}; choose another address with --listen or [web] listen"
     )
+
+
+async def test_second_port_that_setup_has_saved_may_be_in_use(tmp_path, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as admin_server:
+        taken, free = admin_server.getsockname(), ("127.0.0.1", 0)
+        monkeypatch.setattr("zkdash.web.server.STORED_SECOND_PORT", taken[1])
+        async with running_site(tmp_path, "a") as site:
+            with pytest.raises(StartError):
+                await server_of(site, free, taken)
+
+            site.platform.config = replace(site.platform.config, files=(tmp_path / "zkdash.sign-in.ini",))
+            with pytest.raises(StartError):
+                await server_of(site, taken)
+            server = await server_of(site, free, taken)
+            assert len(server.urls) == 1
+            await server.stop()
 
 
 def test_the_likely_owner_of_a_port_is_named() -> None:

@@ -27,6 +27,7 @@ from zkdash.common.services import Service
 from zkdash.common.system import set_unread_timeout
 from zkdash.common.tasks import pause_after_work
 from zkdash.config import Config
+from zkdash.config.sign_in_file import find_used_file
 from zkdash.config.web import WebConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.assets import get_assets
@@ -52,8 +53,8 @@ MAX_LINE_BYTES = 64 * 1024
 """The maximum length of a URL. Percent-encoding makes a znode's path up to three times longer."""
 LIKELY_OWNERS = {2180: "another zkdash", 2181: "ZooKeeper", 8080: "ZooKeeper's AdminServer"}
 """The programs that usually listen on these ports of a ZooKeeper host, for error messages."""
-OLD_PORT = 8080
-"""The port of versions before 1.0. The container also listens there, unless it shares a host with AdminServer."""
+STORED_SECOND_PORT = 8080
+"""`zkdash setup` in the image of 1.8 has saved this port after 2180. On the host's network, AdminServer may have it."""
 TEMPLATE_PAUSE_FACTOR = 4.0
 """How much longer zkdash pauses than it took to load a template.
 
@@ -107,13 +108,14 @@ class WebServer(Service):
             L.log(NOTICE, "Open in a browser.", struct_data={"url": url})
 
     async def _listen_on_all_addresses(self, server: web.Server) -> None:
+        has_sign_in_file = find_used_file(self._site.dashboard.config.files) is not None
         for host, port in self._config.listen:
             try:
                 self._listeners.append(await self._listen(server, host, port))
             except StartError as error:
-                if port != OLD_PORT or not self._listeners:
+                if not (has_sign_in_file and self._listeners and port == STORED_SECOND_PORT):
                     raise
-                L.warning("The port of earlier versions isn't available.", struct_data={"error": f"{error}"})
+                L.warning("A port in the sign-in file isn't available.", struct_data={"error": f"{error}"})
 
     async def stop(self) -> None:
         """Stop listening, close the websockets and let running requests finish, within about two seconds."""

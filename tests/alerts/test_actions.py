@@ -430,11 +430,9 @@ async def test_loss_during_a_pause_is_sent_ten_seconds_after_it(store: Store, cl
         await here.tried(1)
 
 
-def test_version_1_can_read_acknowledgements_after_a_rollback() -> None:
-    known = {"firing", "flapping", "repeat", "escalation", "resolved", "test"}
+def test_each_kind_of_delivery_is_read_as_it_was_stored() -> None:
     (incident,) = Story().lose("a").past.incidents.values()
     for kind in set(DeliveryKind) - {DeliveryKind.TEST}:
         payload = build_message(kind, [incident], "ops", T0, MessageContext())
         delivery = new_delivery(1, kind, "ops", payload, T0)
-        assert delivery.row["kind"] in known
         assert from_row(Delivery, delivery.row) == delivery

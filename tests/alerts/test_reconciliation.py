@@ -6,7 +6,6 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from sqlalchemy import text
 
 from tests.support.builders.observations import connected, lost
 from tests.support.fakes.clock import Clock
@@ -167,16 +166,6 @@ async def test_error_in_the_reconciliation_stops_no_new_alert(store, monkeypatch
         await here.wait(60)
         await here.observe(lost("a"))
         assert inbox.open_clusters == {"a"}
-
-
-async def test_path_gets_its_incident_although_an_earlier_version_has_deleted_its_event(store):
-    inbox = pager()
-    async with alerting(store, Clock(), inbox.route()) as here:
-        await lose_two_paths(here)
-        async with store.begin() as connection:
-            await connection.execute(text("UPDATE conditions SET event_id = 999 WHERE cluster = 'b'"))
-        await separate_paths(here, watched="b")
-        assert inbox.open_clusters == {"b"}
 
 
 async def test_route_that_is_renamed_during_a_restart_closes_what_had_resolved(store):

@@ -120,7 +120,6 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
         for table in (table for table in tables if not execute(upgraded, select_all(table))):
             for row in ROWS[table.name]:
                 insert(upgraded, table, **row)
-        execute(upgraded, "UPDATE compatibility SET oldest = ?", schema.OLDEST_WITH_SETUP)  # as zkdash setup does
         shutil.copy(upgraded, backup)
     before = backup.read_bytes(), sorted(tmp_path.iterdir())
 

@@ -34,12 +34,10 @@ from zkdash.config.ini import ConfigError
 from zkdash.config.sign_in_file import explain_why_unavailable, is_restart_due, list_own_files, read_sections
 from zkdash.config.web import WebConfig
 from zkdash.store import Store
-from zkdash.store.schema import OLDEST
 
 pytestmark = pytest.mark.slow
 URL = "https://zk.example.com:2180"
 EVERYWHERE = (("0.0.0.0", 2180),)  # noqa: S104 - nothing listens
-HEAD_OF_1_7 = "0038"
 IMAGE = "[web]\nlisten = 0.0.0.0:2180\nwithout_sign_in = anyone may look and silence alerts\n"
 ADDRESS_BY_HOST = {"zk.example.com": "192.0.2.1", "other.example.com": "192.0.2.2", "laptop": "127.0.1.1"}
 ADDRESS_BY_HOST["192.0.2.7"] = "192.0.2.7"
@@ -99,9 +97,8 @@ class Machine:
         )
 
     @property
-    def is_refused_by_1_7(self) -> bool:
-        ((version, oldest),) = self.sql("SELECT version_num, oldest FROM alembic_version, compatibility")
-        return min(version, oldest) > HEAD_OF_1_7
+    def needs_sign_in(self) -> bool:
+        return bool(self.sql("SELECT * FROM sign_in_setup"))
 
 
 @pytest.fixture
@@ -283,7 +280,7 @@ def test_interrupted_run_leaves_a_zkdash_that_starts_and_a_second_one_completes(
 
     config = machine.start()
     assert not config.saved.is_writable
-    assert machine.is_refused_by_1_7 == (config.access.sign_in == "basic") == (failing_write in ("store", "saved"))
+    assert machine.needs_sign_in == (config.access.sign_in == "basic") == (failing_write in ("store", "saved"))
     machine.set_up()
     assert machine.start().saved.is_writable
     assert machine.sql("SELECT made_by FROM shares") == [("ada",)]
@@ -411,22 +408,22 @@ def test_empty_sign_in_file_is_written_anew_but_a_directory_is_an_error(tmp_path
         read_sections(tmp_path)
 
 
-def test_only_a_store_with_setup_is_closed_to_earlier_versions(machine):
+def test_store_needs_sign_in_until_the_setup_is_undone(machine):
     machine.start()
-    assert machine.sql("SELECT oldest FROM compatibility") == [(OLDEST,)]
+    assert not machine.needs_sign_in
     machine.run("backup", str(machine.folder / "before"))
     machine.set_up()
-    assert machine.is_refused_by_1_7
+    assert machine.needs_sign_in
 
     files = "zkdash.saved.ini, zkdash.sign-in.ini, zkdash.users, zkdash.setup.crt, zkdash.setup.key"
     assert files in machine.run("backup", str(machine.folder / "after"))
     for backup in ("before", "after"):
         machine.run("restore", str(machine.folder / backup))
-        assert machine.is_refused_by_1_7
+        assert machine.needs_sign_in
 
     machine.run("setup", "--undo")
     config = machine.start()
-    assert (machine.is_refused_by_1_7, config.access.sign_in, config.saved.is_writable) == (False, "none", False)
+    assert (machine.needs_sign_in, config.access.sign_in, config.saved.is_writable) == (False, "none", False)
     assert load([machine.folder / "zkdash.sign-in.undone"], {"HOME": "/none"}).access.sign_in == "basic"
 
 

@@ -53,13 +53,12 @@ async def test_addresses_with_light_traffic_are_grouped_by_server():
     assert [ip for ip, _ in identities.server_by_endpoint.values()] == ["127.0.0.1", "127.0.0.1", "127.0.0.3"]
 
 
-def leads(server, at, was, epoch=None):
-    return ServerStateChange("a", server, at, was, ServerState.LEADER, epoch=epoch, version=VERSION)
+def leads(server, at, was):
+    return ServerStateChange("a", server, at, was, ServerState.LEADER, version=VERSION)
 
 
-@pytest.mark.parametrize("stored_epoch", [None, 0, 3])
-def test_each_election_is_listed_without_an_epoch(stored_epoch):
-    changes = [leads(server, 60_000 * at, ServerState.FOLLOWER, stored_epoch) for at, server in enumerate("xyx")]
+def test_each_election_is_listed_without_an_epoch():
+    changes = [leads(server, 60_000 * at, ServerState.FOLLOWER) for at, server in enumerate("xyx")]
 
     entries = list_entries([], changes, since=-1)
 

@@ -23,7 +23,7 @@ from zkdash.demo import free_port
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST, metadata
 
-FILLED_BY_MIGRATIONS = ()
+FILLED_BY_MIGRATIONS = ("shares.title_follows_outage", "losses.finding")
 """Columns whose NULL a migration replaces. Name each one: for `revoked_at`, that would be a loss."""
 STORED_AT = datetime(2027, 1, 5, 19, 20, tzinfo=UTC).timestamp()
 TOKEN = "zkd_S5rOKTC4sAtIBmI0TzvF9irT_v0YHTR4jRvbEjgUTFM"
@@ -57,6 +57,7 @@ async def test_recorded_store_opens_whole(version, store_url, tmp_path):
     await store.close()
 
     after = await read_rows(store_url)
+    assert after["compatibility"] == [{"oldest": OLDEST}], "OLDEST is only stored by a migration, so add one"
     for table, rows in before.items():
         assert rows, f"the recorded table {table} is empty, so it tests nothing"
         assert_rows_are_kept(table, rows, after[table])

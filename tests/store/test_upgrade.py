@@ -10,14 +10,19 @@ from pathlib import Path
 
 import pytest
 from sqlalchemy import select, text
+from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.pool import NullPool
 
 from tests.release.record import RELEASES
+from tests.release.stores import load_recorded_store, read_rows
 from zkdash.access.sharing import SavedViews, ShareLinks
+from zkdash.alerts.notifiers.next_steps import NextStep, add_next_step
 from zkdash.alerts.silences import Silence
 from zkdash.common.tags import ClusterIdentity
-from zkdash.store import Store
+from zkdash.features.sessions.verdict import Finding
+from zkdash.store import Store, async_url
 from zkdash.store.queries import fetch
-from zkdash.store.schema import silences
+from zkdash.store.schema import losses, silences
 
 OF_ACCESS = (
     "INSERT INTO saved_views VALUES (1, 'mine', '/', 'Ada', 0, 'Ada', 0)",
@@ -108,3 +113,46 @@ async def test_upgrade_leaves_a_silence_with_the_clusters_that_it_had(tmp_path: 
     await store.close()
 
     assert Silence.from_row(row).matchers.selector.select([ClusterIdentity("prod")]) == selected
+
+
+OLD_ADVICE = "sent. If it''s a chat or pager that doesn''t show the test''s text, use its own format"
+OLD_ROWS = (
+    "UPDATE shares SET title = 'prod: lost since 10:00 UTC, Jan 5', title_follows_outage = NULL WHERE id = 1",
+    "UPDATE shares SET title = 'Lost since Monday', title_follows_outage = NULL WHERE id > 1",
+    "UPDATE conditions SET present = TRUE, event_id = 999999999",
+    "UPDATE server_changes SET epoch = 3, version = CASE id % 2 WHEN 0 THEN 'v24.8.1' ELSE '3.9.3' END",
+    f"UPDATE deliveries SET last_error = '{OLD_ADVICE}'",  # noqa: S608 - a constant
+    f"UPDATE attempts SET error = '{OLD_ADVICE}'",  # noqa: S608 - a constant
+)
+FINDING_BY_WORDS = {
+    ("10.0.3.14 lost its session: it froze or was cut off", "[]"): Finding.FROZEN_CLIENT,
+    ("10.0.3.14 lost its session: ended without closing it", "[]"): Finding.ENDED_CLIENT,
+    ("zk2 hung", '["It was the leader, and paused."]'): Finding.PAUSED_LEADER,
+    ("zk2 was down", "[]"): Finding.NONE,
+}
+
+
+@pytest.mark.slow
+async def test_upgrade_stores_what_was_derived_from_old_rows(store_url, tmp_path):
+    await load_recorded_store("1.7.0", store_url, tmp_path)
+    loss = (await read_rows(store_url))["losses"][0]
+    async with create_async_engine(async_url(store_url), poolclass=NullPool).begin() as connection:
+        for statement in (*OLD_ROWS, "DELETE FROM losses"):
+            await connection.execute(text(statement))
+        for number, (sentence, evidence) in enumerate(FINDING_BY_WORDS):
+            old = {"id": number, "sentence": sentence, "evidence": evidence, "finding": None}
+            await connection.execute(losses.insert(), {**loss, **old})
+
+    store = Store(store_url)
+    await store.open()
+    await store.close()
+
+    rows = await read_rows(store_url)
+    first_link, *other_links = rows["shares"]
+    assert first_link["title_follows_outage"] is True
+    assert {link["title_follows_outage"] for link in other_links} == {False}
+    assert [each["finding"] for each in rows["losses"]] == list(FINDING_BY_WORDS.values())
+    assert {each["event_id"] for each in rows["conditions"]} <= {event["id"] for event in rows["events"]}
+    assert {(each["version"], each["epoch"]) for each in rows["server_changes"]} == {("v24.8.1", None), ("3.9.3", 3)}
+    errors = {each["last_error"] for each in rows["deliveries"]} | {each["error"] for each in rows["attempts"]}
+    assert errors == {add_next_step("sent", NextStep.USE_OWN_FORMAT)}

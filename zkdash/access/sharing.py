@@ -21,7 +21,6 @@ from zkdash.access.policies import CURRENT_EDITION, SECOND_EDITION
 from zkdash.access.removed_clusters import NONE_REMOVED, confirm
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.access.sessions import hash_secret, new_secret
-from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
 from zkdash.common.filter_text import quote_filter_in_url
 from zkdash.common.selectors import get_selector
@@ -150,7 +149,8 @@ class ShareLink:
     revoked_by: str
     opened: int
     opened_at: int | None
-    title_follows_outage: bool | None = None
+    title_follows_outage: bool = False
+    """Whether its title is zkdash's own for an outage, and so changes when that ends."""
     edition: int = CURRENT_EDITION
     team_scope: TeamScope | None = None
     is_preview: bool = False
@@ -173,13 +173,6 @@ class ShareLink:
     def shown_address(self) -> str:
         """The URL that stands for what it shows."""
         return self.address if self.team_scope is None else self.team_scope.to_address()
-
-    @property
-    def has_live_title(self) -> bool:
-        """Whether its title is zkdash's own for an outage, and so changes when that ends."""
-        if self.title_follows_outage is None:
-            return released_texts.is_title_of_ongoing_outage(self.title)
-        return self.title_follows_outage
 
     def is_owned_by(self, person: Person) -> bool:
         """With another sign-in method, the same name may be somebody else's."""

@@ -95,7 +95,7 @@ class Delivery:
 
     @property
     def row(self) -> Row:
-        """The delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
+        """The delivery as a row. An acknowledgement is stored as a repeat."""
         kind = DeliveryKind.REPEAT if self.kind is DeliveryKind.ACKNOWLEDGED else self.kind
         return {**to_row(self), "kind": kind.value}
 

@@ -180,7 +180,6 @@ async def reconcile_incidents(connection: Connection, settings: AlertSettings, n
     if not clusters:
         return []
 
-    await incident_rows.replace_deleted_events(connection)
     tracker = await _load_tracker(connection, clusters, settings)
     if settings.closes_unwatched and not settings.replicas_differ():
         tracker.close_unwatched(lambda name: settings.is_watched(name) or settings.may_be_discovered(name), now)

@@ -76,7 +76,7 @@ def _fill_postgresql(backup: Path, store: Store) -> RestoredAccess:
 
 
 async def _require_sign_in(store: Store) -> None:
-    """The backup may be from before `zkdash setup`. An earlier version would then serve it without sign-in."""
+    """The backup may be from before `zkdash setup`. It must not be served without sign-in if that file is lost."""
     await store.open()
     try:
         if await store.read(sign_in_setup.find_new_link_owner) is None:

@@ -316,7 +316,6 @@ def _undo(current: _Current, files: SetupFiles) -> None:
     if current.access.sign_in == "none":
         who = "on this machine" if current.is_private else "who can reach it"
         say(f"After a restart, zkdash has no sign-in: everybody {who} can open it.")
-    say("Earlier versions of zkdash can use the database again.")
 
 
 async def _note_undo(connection: Connection) -> bool:

@@ -129,8 +129,6 @@ TLS_DIAGNOSES = (
 )
 SETTINGS_DIAGNOSES = (*TLS_DIAGNOSES, Diagnosis.NOT_ZOOKEEPER, Diagnosis.ACCESS_DENIED)
 """A server responds, but doesn't fit zkdash's settings. The other diagnoses also occur in outages."""
-RECORDED_DIAGNOSES = (Diagnosis.TLS_MISMATCH, Diagnosis.NOT_ZOOKEEPER, Diagnosis.NOT_SERVING)
-"""Events have only these: during an upgrade, replicas of earlier versions couldn't read any other."""
 
 
 @dataclass(frozen=True, slots=True)

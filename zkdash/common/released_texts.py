@@ -6,13 +6,11 @@ The words here are those of these versions. Never change them when you reword so
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 from datetime import datetime
 
 _SINCE = re.compile(r", since (\d{4}-\S+Z)\.")
 _TIMING = re.compile(r", since \d{4}-\S+Z(?=\.)| \(resolved after [^)]*\)")
 _LOOK_AT = " Look at "
-_ONGOING_OUTAGE = re.compile(r": (lost|suspended) since \d\d:\d\d UTC, \w+ \d+$")
 
 
 def find_since(reason: str) -> int | None:
@@ -40,16 +38,3 @@ def says_not_serving(reason: str) -> bool:
 def is_weekly_message(payload: str) -> bool:
     """Return whether a test message is the weekly one. If it was sent again, its id doesn't show that."""
     return '"title": "What breaks next:' in payload
-
-
-def is_title_of_ongoing_outage(title: str) -> bool:
-    return _ONGOING_OUTAGE.search(title) is not None
-
-
-def find_loss_finding(sentence: str, evidence: Collection[str]) -> str:
-    """Return the value of the `Finding` about lost sessions, "" for none."""
-    if "froze or was cut off" in sentence:
-        return "frozen client"
-    if "ended without closing it" in sentence:
-        return "ended client"
-    return "paused leader" if any(text.startswith("It was the leader, ") for text in evidence) else ""

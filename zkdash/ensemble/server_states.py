@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
 from zkdash.zookeeper import EXPECTS_NO_TLS, EXPECTS_TLS, TLS_FAILURE_PREFIX
-from zkdash.zookeeper.admin import FailureReason, is_clickhouse_keeper
+from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample
@@ -61,7 +61,7 @@ class ServerState(enum.StrEnum):
 
 
 STATES_WITHOUT_RESPONSE = (ServerState.SILENT, ServerState.NOT_REACHABLE)
-"""They also stand for a TLS failure, because replicas of earlier versions couldn't read a new state."""
+"""They also stand for a TLS failure."""
 _SEEMS_STOPPED = (ServerState.DOWN, ServerState.CLOSING, ServerState.NOT_REACHABLE)
 """A tunnel, a proxy or a firewall can cause these, too."""
 
@@ -120,10 +120,6 @@ class ServerStateChange:
     """Whether it turned out to have served other clients while zkdash couldn't reach it."""
     kept_running: bool = False
     """Whether it turned out never to have stopped while connections were refused or closed. It may have been frozen."""
-
-    def __post_init__(self) -> None:
-        if is_clickhouse_keeper(self.version):  # earlier releases stored the upper half of its zxid
-            object.__setattr__(self, "epoch", None)
 
     @property
     def began_at(self) -> int:

@@ -28,8 +28,6 @@ async def describe_unwatched_clusters(config: Config) -> str:
 
     if active_replica is None:
         return "No zkdash is recording events or sending alerts"
-    if not active_replica.watched_clusters:  # version 1.0 doesn't list them
-        return f"{active_replica.name} is the active replica, but doesn't report which clusters it monitors"
 
     unwatched = sorted({cluster.name for cluster in config.clusters} - active_replica.watched_clusters)
     if unwatched:

@@ -35,7 +35,6 @@ class Replica:
     event_clock_offset_ms: int = 0
     """How far the time that it gives to events is ahead of its machine's clock."""
     watched_clusters: frozenset[str] = frozenset()
-    """Empty for version 1.0."""
     recording_error: str = ""
     """Why it can't save events; empty if it can."""
 
@@ -56,10 +55,7 @@ def replica_from_row(row: Row) -> Replica:
     """Return a database row as a replica."""
     # The column `away` is a JSON object: the state of each disconnected cluster, and one list of the connected ones.
     state_by_disconnected_cluster = orjson.loads(row["away"])
-    connected_clusters = state_by_disconnected_cluster.pop(_CONNECTED_CLUSTERS_KEY, None)
-    watched_clusters = []
-    if connected_clusters is not None:  # version 1.0 doesn't list them
-        watched_clusters = [*state_by_disconnected_cluster, *connected_clusters]
+    connected_clusters = state_by_disconnected_cluster.pop(_CONNECTED_CLUSTERS_KEY, ())
 
     return Replica(
         id=row["id"],
@@ -72,7 +68,7 @@ def replica_from_row(row: Row) -> Replica:
         zone=row["zone"],
         state_by_disconnected_cluster=state_by_disconnected_cluster,
         event_clock_offset_ms=row["ahead_ms"],
-        watched_clusters=frozenset(watched_clusters),
+        watched_clusters=frozenset((*state_by_disconnected_cluster, *connected_clusters)),
         recording_error=row["trouble"],
     )
 

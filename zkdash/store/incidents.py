@@ -145,14 +145,6 @@ async def find_clusters_in_trouble(connection: Connection) -> set[str]:
     return set(await connection.scalars(query))
 
 
-async def replace_deleted_events(connection: Connection) -> None:
-    """Let each true condition refer to an event that exists, as its incident must. Versions up to 1.2 deleted them."""
-    its_event = select(events.c.id).where(events.c.id == conditions.c.event_id)
-    oldest_id = select(func.min(events.c.id)).where(events.c.cluster == conditions.c.cluster).scalar_subquery()
-    is_dangling = conditions.c.present & ~its_event.exists() & oldest_id.is_not(None)
-    await update_rows(connection, conditions, is_dangling, event_id=oldest_id)
-
-
 async def prune_conditions(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` conditions that have been false since before a given time. Returns the number deleted."""
     key_columns = list(conditions.primary_key)

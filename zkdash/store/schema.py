@@ -125,12 +125,10 @@ saved_views = _table_with_ids(
 )
 HEAD = max(file.name[1:5] for file in Path(__file__).parent.glob("migrations/versions/v*.py"))
 """The newest migration, from the file names, so that an up-to-date store is recognised without loading Alembic."""
-OLDEST = "0013"
+OLDEST = "0039"
 """The HEAD of the oldest version that can use these tables, so an upgrade can be rolled back to it. It stays the same
-as long as migrations only add tables, and columns with a default.
+as long as migrations only add tables, and columns with a default. Versions before 0039 would ignore `zkdash setup`.
 """
-OLDEST_WITH_SETUP = "0039"
-"""Earlier versions ignore the sign-in file of `zkdash setup`, so they would let everybody in."""
 # One row: the HEAD of the version that migrated the database last. This is Alembic's own table.
 version = Table("alembic_version", sa.MetaData(), Column("version_num", sa.String(32), primary_key=True))
 # One row: OLDEST as of the version that migrated the database last.
@@ -409,7 +407,7 @@ delivery_incidents = Table(
     Column("delivery_id", Text, ForeignKey("deliveries.id", ondelete="CASCADE"), primary_key=True),
     Column("incident_id", _Id, ForeignKey("incidents.id"), primary_key=True, index=True),
     Column("event_id", _Id, ForeignKey("events.id"), nullable=False, index=True),
-    # The same for consecutive incidents of the same kind. Versions up to 1.2 send their messages in order.
+    # Nothing reads it. Drop it once OLDEST is above 0039: that version can't write without it.
     Column("about", Text, nullable=False, index=True),
 )
 attempts = Table(
@@ -496,7 +494,7 @@ losses = _table_with_ids(
     Column("evidence", Text, nullable=False),  # JSON
     Column("sessions", Text, nullable=False),  # the first of them: JSON
     Column("announced", Text, nullable=False),  # the kind that is in the event log; empty before it's there
-    Column("finding", Text),  # null in rows of versions up to 1.1
+    Column("finding", Text),
     Index(None, "cluster", "last"),
     Index(None, "cluster", "id"),
     Index(None, "cluster", "kind", "id"),
@@ -519,7 +517,7 @@ shares = _table_with_ids(
     Column("revoked_by", Text, nullable=False),
     Column("opened", Integer, nullable=False),
     Column("opened_at", BigInteger),
-    Column("title_follows_outage", Boolean),  # null in rows of versions up to 1.1
+    Column("title_follows_outage", Boolean),
     Column("team_scope", Text),  # JSON: the clusters and paths of a team view; null for other links
     Column("is_preview", Boolean, nullable=False, server_default=sa.false()),
     Column("edition", Integer, nullable=False, server_default="1"),  # see access/policies.py
@@ -580,10 +578,8 @@ async def create_tables(connection: Connection) -> None:
 
 async def save_compatibility(connection: Connection) -> None:
     """Say which versions may use the database."""
-    has_setup = await connection.scalar(sa.select(sign_in_setup)) is not None
     await connection.execute(compatibility.delete())
-    oldest = max(OLDEST, OLDEST_WITH_SETUP) if has_setup else OLDEST
-    await connection.execute(compatibility.insert(), {"oldest": oldest})
+    await connection.execute(compatibility.insert(), {"oldest": OLDEST})
 
 
 @sa.event.listens_for(feed_identity, "after_create")

@@ -6,7 +6,7 @@ from sqlalchemy import select, update
 
 from zkdash.store.queries import fetch
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection, save_compatibility, shares, sign_in_setup
+from zkdash.store.schema import Connection, shares, sign_in_setup
 
 _IS_ANONYMOUS_LINK = (shares.c.via == "none") & shares.c.revoked_at.is_(None) & ~shares.c.is_preview
 
@@ -18,15 +18,13 @@ async def find_new_link_owner(connection: Connection) -> str | None:
 
 
 async def require_sign_in(connection: Connection, new_link_owner: str) -> None:
-    """Keep out versions that would ignore the sign-in file, and this one if the file is gone."""
+    """Note that zkdash must not start if the sign-in file is gone."""
     await connection.execute(sign_in_setup.delete())
     await connection.execute(sign_in_setup.insert(), {"new_link_owner": new_link_owner})
-    await save_compatibility(connection)
 
 
 async def stop_requiring_sign_in(connection: Connection) -> None:
     await connection.execute(sign_in_setup.delete())
-    await save_compatibility(connection)
 
 
 async def find_anonymous_links(connection: Connection, now: int) -> list[Row]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from zkdash.common.events import RECORDED_DIAGNOSES, Cause, Diagnosis, EventKind, Observation, State
+from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, State
 from zkdash.common.events import Severity as Severity  # the path that extensions use
 
 
@@ -274,7 +274,7 @@ def _to_observation(status: ConnectionStatus, kind: EventKind, cause: Cause) -> 
         session_id=status.session_id,
         server=status.server,
         reason=status.reason,
-        diagnosis=status.diagnosis if status.diagnosis in RECORDED_DIAGNOSES else None,
+        diagnosis=status.diagnosis,
     )
 
 

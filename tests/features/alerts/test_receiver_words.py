@@ -72,8 +72,8 @@ def test_only_a_plain_route_for_losses_is_called_so_and_advised_to_get_more(opti
     assert summarise_notifications(route) == (summary or describe_notifications(route))
 
 
-def test_remark_on_the_format_is_harmless_also_as_an_earlier_version_stored_it():
-    remark = "sent as zkdash's own JSON. If it's a chat or pager that doesn't show the test's text, use its own format"
+def test_remark_on_the_format_is_harmless():
+    remark = "sent as zkdash's own JSON. Nothing in your chat or pager? Check its URL format"
     row = build_row(replace(delivery(message()), state=DeliveryState.SENT, last_error=remark))
 
     assert (row.error, row.is_remark_harmless) == ("sent as zkdash's own JSON", True)

@@ -28,7 +28,6 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
-from zkdash.features.sessions.verdict import PAUSED_LEADER_EVIDENCE
 from zkdash.features.timeline.story_view import MAX_LOSSES
 from zkdash.store.schema import losses
 from zkdash.timeline.events import LaneSegment
@@ -48,6 +47,7 @@ async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int =
     evidence = json.dumps(["61 other sessions on zk2:2181 weren't affected."])
     row = {"cluster": "prod", "first": at, "last": at, "number": 1, "kind": kind, "subject": client}
     row |= {"sentence": SENTENCE, "evidence": evidence, "sessions": orjson.dumps([session]).decode(), "announced": kind}
+    row["finding"] = "frozen client" if kind == "client" else ""
     return await site.platform.store.write(queries.save_loss, 0, row | more)
 
 
@@ -106,16 +106,8 @@ async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> Non
     ("loss", "expected"),
     [
         (
-            {"sentence": f"{CLIENT} lost its session: ended without closing it, or didn't reconnect"},
-            "Check the client for a crash",
-        ),
-        (
             {"kind": "server", "sentence": "zk2 was down"},
             f"Check that this client's connect string lists all servers, not just {CLIENT}.",
-        ),
-        (
-            {"kind": "server", "sentence": "zk2 hung", "evidence": json.dumps([PAUSED_LEADER_EVIDENCE])},
-            "Check GC pauses, swapping",
         ),
         ({"sentence": "Reworded", "finding": "ended client"}, "Check the client for a crash"),
         ({"sentence": "Reworded", "finding": "frozen client"}, "Check the client for long GC pauses"),

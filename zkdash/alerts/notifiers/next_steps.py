@@ -53,8 +53,6 @@ class NextStep(Enum):
         self.help_path = help_path
 
 
-_FORMER_ADVICE_ON_FORMAT = ". If it's a chat or pager that doesn't show the test's text, use its own format"
-"""Versions up to 1.7 have stored this for USE_OWN_FORMAT."""
 _STEP_BY_STATUS = {
     401: NextStep.CHECK_CREDENTIALS,
     403: NextStep.CHECK_CREDENTIALS,
@@ -70,7 +68,6 @@ def add_next_step(error: str, step: NextStep | None) -> str:
 
 def split_next_step(error: str, status: int | None = None) -> tuple[str, NextStep | None]:
     """Undo `add_next_step`. An error without a step may have one by its HTTP status."""
-    error = error.replace(_FORMER_ADVICE_ON_FORMAT, add_next_step("", NextStep.USE_OWN_FORMAT))
     for step in NextStep:
         if error.endswith(ending := add_next_step("", step)):
             return error.removesuffix(ending), step

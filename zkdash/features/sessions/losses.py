@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from zkdash.common import released_texts
 from zkdash.common.sentences import Phrase
 from zkdash.common.storable import to_storable_text
 from zkdash.common.words import count
@@ -69,10 +68,7 @@ async def read_stored_losses(store: Store, cluster: str, limit: int, **filters: 
 def _to_loss(row: Row) -> Loss:
     evidence = tuple(orjson.loads(row["evidence"]))
     sessions = tuple(LostSession(**session) for session in orjson.loads(row["sessions"]))
-    finding = row["finding"]
-    if finding is None:  # earlier releases didn't store it
-        finding = released_texts.find_loss_finding(row["sentence"], evidence)
-    return from_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(finding))
+    return from_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(row["finding"] or ""))
 
 
 def describe_loss(loss_row: dict[str, Any], max_evidence_sentences: int = 0) -> Phrase:

@@ -177,6 +177,6 @@ async def _render_live_content(share: ShareLink, access: LinkAccess) -> SharedPa
         raise NotShared("Its page no longer exists") from None
 
     title = share.title
-    if share.has_live_title:  # an outage that was ongoing when it was shared may have ended
+    if share.title_follows_outage:  # an outage that was ongoing when it was shared may have ended
         title = await build_outage_title(access.page) or share.title
     return SharedPageContent(Markup.escape(title), content)

@@ -7,7 +7,7 @@ Alertmanager. Its usual settings are a scrape and an evaluation every 15 s, `for
 ones are 2 s, no waiting, and `group_interval: 1s`.
 
 The leader is killed and started again five times, and then all servers are restarted one by one, the leader last.
-Clients can bear that, so each notification other than a resolution is a false page. Finally, the contenders are
+Clients tolerate that, so each notification other than a resolution is a false page. Finally, the contenders are
 restarted, and both followers are killed at a random moment: *webhook* is the time from the kill to the request. The
 goal for the tuned zkdash is 3 s.
 """

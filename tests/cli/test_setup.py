@@ -171,7 +171,7 @@ def test_helm_is_sent_to_its_values(machine):
     name = re.search(r"\S+-chart\.conf", (REPO / "etc/helm/templates/configmap.yaml").read_text())[0]
     (machine.folder / name).write_text("[web]\nhosts =\n")
     machine.conf.write_text(f"[general]\ninclude = {name}\n")
-    assert "kubernetes.md#set-up-sign-in" in machine.run("setup", "ada", "--url", URL, code=1)
+    assert "/help/kubernetes#set-up-sign-in" in machine.run("setup", "ada", "--url", URL, code=1)
 
 
 @pytest.mark.parametrize(

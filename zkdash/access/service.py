@@ -622,7 +622,7 @@ class AccessService(Service):
         if former.role_anywhere is None or role is None:
             raise LookupError(f"no grants give {token.who} and {user} any access in common. Create a new token")
 
-        # Versions up to 1.3 ignore the limits, so its role and `unmask` are lowered as well.
+        # Its role and `unmask` are lowered as well, as a second limit.
         changed = replace(token, who=user, groups=groups, via=self.config.sign_in, limits=limits)
         changed.role, changed.unmask = former.role_anywhere.word, former.unmasks_some
         if not await self.tokens.reassign(token, changed):

@@ -117,7 +117,7 @@ def _parse_type(text: str) -> str:
     except ValueError as error:
         raise ValueError(
             f"{error}. For Slack, mail and other receivers, leave it out, because the url selects them; "
-            "see docs/reference/notifiers.md"
+            "see /help/notifiers"
         ) from None
 
 

@@ -154,7 +154,7 @@ def _find_reason_to_ignore(section: str, key: str, value: str) -> str:
         case "general", "tick_period":
             return "its timers need a tick every second. To probe less often, set [zookeeper] probe_every"
         case "general", "pidfile" | "working_dir" | "uid" | "gid" if value:
-            return "it always runs in the foreground. Set this in systemd or the container; see docs/guides/install.md"
+            return "it always runs in the foreground. Set this in systemd or the container; see /help/install"
         case "logging:syslog", "address" if value.startswith("tcp://"):
             return "asab can't connect to syslog over TCP. Write the path of a socket, or udp://HOST:PORT"
         case "logging:console" | "logging:file", "format":

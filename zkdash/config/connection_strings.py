@@ -194,7 +194,7 @@ def _has_literal_address(node: ElementTree.Element) -> bool:
 
 
 def _parse_incomplete_clickhouse_xml(text: str) -> ConnectionString:
-    """Take each <host> and the <port> right after it, as released versions did, and say what came of it."""
+    """Take each <host> and the <port> right after it, and say what came of it."""
     text = re.sub(r"<!--.*?-->", "", text, flags=re.DOTALL)
     servers = ",".join(format_server(host, port) for host, port in _XML_HOST_AND_PORT.findall(text))
     if not servers:

@@ -83,7 +83,7 @@ SECTIONS: Mapping[str, Section] = {
     "passwords": Section(),
 }
 
-_ADVICE_ON_SIGN_IN = "to let people sign in, set [access] sign_in; see docs/guides/access.md"
+_ADVICE_ON_SIGN_IN = "to let people sign in, set [access] sign_in; see /help/access"
 _ADVICE_ON_METRICS = "zkdash sends its metrics nowhere, but Prometheus and others can fetch them from /metrics"
 _ADVICE_BY_OTHER_SECTION = {
     "auth|users?|login|ldap|oidc|oauth2?|saml|sso": _ADVICE_ON_SIGN_IN,
@@ -113,13 +113,13 @@ _ADVICE_BY_OTHER_KEY = {
     },
     "access": {
         "user|username|password": "write sign_in = basic and users_file = FILE, then run: zkdash user add NAME -c FILE",
-        "anonymous|guests?|public": "a [view:NAME] needs no sign-in; see docs/guides/sharing.md",
+        "anonymous|guests?|public": "a [view:NAME] needs no sign-in; see /help/sharing",
     },
     "status:NAME": {
         "password.*|passphrase|secret|auth": "a status page has no password, but a team view can have one; "
-        "see docs/guides/status-pages.md#a-password",
+        "see /help/status-pages#a-password",
         "hosts?|host_?name|(?:custom_)?domains?|cname|(?:public_)?url": "a proxy can serve the page under its own "
-        "host name; see docs/guides/status-pages.md#its-own-host-name",
+        "host name; see /help/status-pages#its-own-host-name",
     },
     "store": {"path|file|database": "write url = sqlite:///zkdash.sqlite"},
     "alert:NAME": {

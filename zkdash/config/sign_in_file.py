@@ -30,7 +30,7 @@ SIGN_IN_SUFFIX = ".sign-in.ini"
 FORMAT = 1
 NEEDS_SQLITE = (
     "zkdash setup needs SQLite, because replicas on PostgreSQL wouldn't share its files. "
-    "Put sign-in into your configuration: see docs/reference/sign-in.md#without-zkdash-setup"
+    "Put sign-in into your configuration: see /help/sign-in#without-zkdash-setup"
 )
 _HEADER = f"""\
 # Format {FORMAT}
@@ -197,10 +197,10 @@ def explain_why_unavailable(
     if access.sign_in != "none":
         return (
             f"your configuration already has sign_in = {access.sign_in}. "
-            "To add users and admins there, see docs/guides/access.md"
+            "To add users and admins there, see /help/access"
         )
     if any(file.name == _HELM_FILE for file in files):
-        return "with Helm, sign-in goes into the chart's values: see docs/guides/kubernetes.md#set-up-sign-in"
+        return "with Helm, sign-in goes into the chart's values: see /help/kubernetes#set-up-sign-in"
     if not store_url.startswith("sqlite:"):
         return NEEDS_SQLITE
 
@@ -209,7 +209,7 @@ def explain_why_unavailable(
     if has_proxy and is_first_run:
         return (
             "zkdash runs behind a proxy, which HTTPS on zkdash's own port would break. "
-            "Put [access] and the grants into your configuration: see docs/reference/sign-in.md#without-zkdash-setup"
+            "Put [access] and the grants into your configuration: see /help/sign-in#without-zkdash-setup"
         )
     return ""
 

@@ -94,9 +94,9 @@ class WebConfig:
     IP address, every name without a dot, and Kubernetes' NAME.NAMESPACE.svc[.cluster.local]; with sign-in, all
     names."""
     without_sign_in: str = option("without_sign_in", "", _parse_without_sign_in)
-    """What visitors may do without sign-in, if zkdash listens on an address that other machines can reach. anyone may
-    look: see everything but masked secrets. anyone may look and silence alerts: also acknowledge alerts and share
-    views, as visitors on this machine may if this is empty."""
+    """What visitors may do without sign-in, if zkdash listens on an address that other machines can reach. With
+    `anyone may look`, they see everything but masked secrets. With `anyone may look and silence alerts`, they can also
+    acknowledge alerts and share views, as visitors on this machine may if this is empty."""
     public_url: str = option("public_url", "", _parse_public_url)
     """The URL where people open zkdash, such as https://zkdash.example.com, including base_path. Notifications link to
     it. If it has a path and base_path is empty, the proxy in front of zkdash may remove that path from requests."""
@@ -157,7 +157,7 @@ def read_web(document: Document) -> WebConfig:
         reader.error(
             "without_sign_in",
             "remove it: it has no effect with [access] sign_in. To let people look without signing in, give them the "
-            "link of a team view: a [view:NAME] with clusters = * and paths = /; see docs/guides/sharing.md",
+            "link of a team view: a [view:NAME] with clusters = * and paths = /; see /help/sharing",
         )
     return replace(config, release_table=_read_release_table(document, config.releases) if config.releases else None)
 

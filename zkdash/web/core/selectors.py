@@ -23,7 +23,7 @@ def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tupl
 
     if not items and text.replace(",", " ").strip():  # to many fields, none means all
         problems[field] = "Invalid selector: write names, patterns or tags."
-    # Released configurations may have such items, but they don't exclude in every place.
+    # Configuration files may have such items, but they don't exclude in every place.
     if exclusions := [item for item in items if item.startswith("!")]:
         problems[field] = f"Invalid selector: {unmatched(exclusions, (), 'cluster')}."
         return ()

@@ -22,7 +22,7 @@ from zkdash.config import ini, values
 from zkdash.config.access import read_access, read_users
 from zkdash.config.cleaning import clean_value
 from zkdash.config.grammar import format_list, write_item
-from zkdash.config.lists import add_legacy_items
+from zkdash.config.lists import add_unlikely_items
 from zkdash.config.masking import read_masking
 from zkdash.config.options import Option, option
 from zkdash.config.sections import find_forms
@@ -148,7 +148,7 @@ def test_each_spelling_that_a_warning_offers_is_clear(configured, section, line)
 @pytest.mark.parametrize("written", ['"ZK prod admins"', "`ZK prod admins`", "`ZK prod admins`  # asked by `ada` prod"])
 def test_denial_of_a_long_name_does_not_deny_its_words(configured, written):
     (denial,) = configured(f"{DENIAL}groups = {written}\n").access.grants
-    assert add_legacy_items(denial, denial.unlikely).groups == ("ZK prod admins",)
+    assert add_unlikely_items(denial, denial.unlikely).groups == ("ZK prod admins",)
 
 
 def test_missing_backtick_is_named(configured):
@@ -262,7 +262,7 @@ def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
     for value, items in read_released_lists(kind).items():
         document = ini.read([record_lists.write_configuration(kind, value, tmp_path)], {}, find_forms)
         read = read_access(document, (), ()).grants[0] if effect == "denied" else read_masking(document)
-        covered = getattr(add_legacy_items(read, read.unlikely), key)
+        covered = getattr(add_unlikely_items(read, read.unlikely), key)
 
         assert document.errors == [], value
         lost += [(item, value) for item in items if item not in covered]
@@ -276,7 +276,7 @@ def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
 
     everything = Grant("all", Role.VIEWER)
     then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))
-    commented = Grant("x", None, paths=("/a", "/a # why"), legacy_paths=frozenset({"/a # why"}))
+    commented = Grant("x", None, paths=("/a", "/a # why"), unlikely_paths=frozenset({"/a # why"}))
     assert sees_no_less(Permissions(frozenset({everything, commented})), then, ["prod"])
 
 

@@ -23,8 +23,8 @@ _ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]
 class Grant:
     """Gives users and groups a role on clusters (all of these are patterns), at and below some paths.
 
-    A grant without a role denies access, whatever other grants allow. `legacy_paths` are those of its `paths` that
-    only an older version read from the configuration, such as "/secrets # why".
+    A grant without a role denies access, whatever other grants allow. `unlikely_paths` are those of its `paths` that
+    its writer hardly meant, such as "/secrets # why".
 
     If it selects by tags, `clusters` are the names of those that match now, and `tag_selector` is what it says. Such a
     denial also covers every cluster but the `known_clusters`, because the tags of a removed one are unknown.
@@ -40,7 +40,7 @@ class Grant:
     clusters: tuple[str, ...] = ("*",)
     paths: tuple[str, ...] = ("/",)
     unmask: bool = False
-    legacy_paths: frozenset[str] = frozenset()
+    unlikely_paths: frozenset[str] = frozenset()
     tag_selector: str = ""
     known_clusters: frozenset[str] | None = None
     sealed_names: frozenset[str] = frozenset()
@@ -181,12 +181,9 @@ def sees_no_less(current: Permissions, earlier: Permissions, clusters: Collectio
     Only the paths in grants need to be checked, because visibility can only change there. Unlikely ones don't
     count, or a new comment in the configuration would end every snapshot.
     """
-    legacy_paths: set[str] = set()
-    for grant in current.grants:
-        legacy_paths |= grant.legacy_paths
-
+    unlikely_paths = {path for grant in current.grants for path in grant.unlikely_paths}
     for cluster in clusters:
-        for path in earlier.paths(cluster) | (current.paths(cluster) - legacy_paths):
+        for path in earlier.paths(cluster) | (current.paths(cluster) - unlikely_paths):
             if earlier.sees(cluster, path) and not current.sees(cluster, path):
                 return False
     return True
@@ -489,7 +486,7 @@ def _reduce_to_viewing(permissions: Permissions, masking: str) -> Permissions:
     grants = set()
     for grant in permissions.grants:
         role = None if grant.is_denial else Role.VIEWER
-        grants.add(replace(grant, name="", role=role, users=(), groups=(), legacy_paths=frozenset()))
+        grants.add(replace(grant, name="", role=role, users=(), groups=(), unlikely_paths=frozenset()))
     return Permissions(frozenset(grants), masking=masking, team_view=permissions.team_view, policy=permissions.policy)
 
 

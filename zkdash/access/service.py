@@ -49,7 +49,7 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig, GrantConfig, Network
-from zkdash.config.lists import add_legacy_items
+from zkdash.config.lists import add_unlikely_items
 from zkdash.config.values import is_loopback
 from zkdash.store import Store
 from zkdash.store.access import find_unrevoked_shares, revoke_share
@@ -311,7 +311,7 @@ class AccessService(Service):
 
     def _build_grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
-        with_all_readings = add_legacy_items(config, config.unlikely)
+        with_all_readings = add_unlikely_items(config, config.unlikely)
         clusters = with_all_readings.name_patterns
         if role is None:
             clusters += tuple(later for later, name in self._later_names.items() if with_all_readings.covers_name(name))
@@ -327,7 +327,7 @@ class AccessService(Service):
             sealed_names=self._sealed_names,
             paths=with_all_readings.paths,
             unmask=config.unmask,
-            legacy_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
+            unlikely_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
         )
 
     def list_denials(self) -> list[Grant]:
@@ -357,7 +357,7 @@ class AccessService(Service):
         names = [self.normalize(name) for name in list_possible_names(groups)]
         denials = set()
         for grant, written in zip(self._grants, self.config.grants, strict=True):
-            # `grant.groups` also has the pieces into which older versions cut a name. These only match exactly.
+            # `grant.groups` also has the unlikely readings of the line. These only match exactly.
             patterns = map(self.normalize, written.groups)
             if grant.is_denial and (grant.is_for(user, names) or any(map(readings.may_include, patterns))):
                 denials.add(grant)

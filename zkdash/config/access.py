@@ -21,15 +21,15 @@ from zkdash.common.people import People
 from zkdash.common.retired_names import is_retired
 from zkdash.common.selectors import ClusterSelector, get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
-from zkdash.config import released, values
+from zkdash.config import loose_lists, values
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document
 from zkdash.config.lists import (
-    LegacyItems,
-    add_legacy_items,
+    UnlikelyItems,
+    add_unlikely_items,
     advise_on_ldap_names,
-    find_legacy_items,
+    find_unlikely_items,
     read_deny_or_mask_list,
     warn_of_unclear_grant,
 )
@@ -103,7 +103,7 @@ def _parse_path(item: Item) -> str:
 GRANT_LIST_TYPES: dict[str, ListType] = {
     "users": NameList(_parse_name),
     "groups": NameList(_parse_name, may_contain_spaces=True),
-    "paths": PathList(_parse_path, begins_path, released.split_paths_like_v1_1),
+    "paths": PathList(_parse_path, begins_path, loose_lists.split_paths),
 }
 
 
@@ -145,7 +145,7 @@ class GrantConfig:
     cluster's own path. Put a path with a comma, a space or a # between backticks."""
     unmask: bool = option("unmask", "no", yes_no)
     """Allow them to see masked values: yes or no."""
-    unlikely: LegacyItems = ()
+    unlikely: UnlikelyItems = ()
     further_names: tuple[str, ...] = ()
     known_names: frozenset[str] | None = None
 
@@ -258,8 +258,8 @@ class AccessConfig:
         return any(grant.groups if grant.role == "none" else list_exceptions(grant.groups) for grant in self.grants)
 
     def get_people(self, grant: GrantConfig) -> People:
-        """Return whom a grant is for, in the spelling that is compared, and with all that a denial has ever meant."""
-        grant = add_legacy_items(grant, grant.unlikely)
+        """Return whom a grant is for, in the spelling that is compared, and with all that a denial may mean."""
+        grant = add_unlikely_items(grant, grant.unlikely)
         users, groups = tuple(map(self.normalize, grant.users)), tuple(map(self.normalize, grant.groups))
         return People(users, groups, is_denial=grant.role == "none")
 
@@ -425,15 +425,14 @@ def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
         key: read_deny_or_mask_list(reader, key, list_type, "denied") for key, list_type in GRANT_LIST_TYPES.items()
     }
 
-    # What older versions read from these lines stays denied.
     list_types = GRANT_LIST_TYPES if grant.selector.has_tags else GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}
-    legacy_items = find_legacy_items(reader, list_types, denied_by_key | {"clusters": grant.clusters})
+    unlikely_items = find_unlikely_items(reader, list_types, denied_by_key | {"clusters": grant.clusters})
     return replace(
         grant,
         users=denied_by_key["users"],
         groups=denied_by_key["groups"],
         paths=denied_by_key["paths"] or grant.paths,
-        unlikely=legacy_items,
+        unlikely=unlikely_items,
     )
 
 

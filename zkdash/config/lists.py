@@ -13,10 +13,10 @@ from zkdash.config.ini import ConfigProblem, redact
 from zkdash.config.options import SectionReader
 from zkdash.config.readings import Items, ListType, PathList, Readings, read_granting_lines, read_lines, unique
 
-LegacyItems: TypeAlias = tuple[tuple[str, Items], ...]
-"""Further items of a denial or a mask, by option: what an ordinary line meant to an older version.
+UnlikelyItems: TypeAlias = tuple[tuple[str, Items], ...]
+"""What a denial or a mask also covers, by option, although its writer hardly meant it: a znode "/secrets # why".
 
-They are covered without a warning. Nearly always, nothing has such a name: "/secrets # why".
+Ordinary lines have such readings, too. So these items are kept apart: they cause no warning, and end no snapshot.
 """
 Settings = TypeVar("Settings")
 _ITEM_WITH_EXCLAMATION_MARK = re.compile(r"""(?:^|[\s,;"'\[])!""")
@@ -74,22 +74,22 @@ def read_deny_or_mask_list(reader: SectionReader, key: str, list_type: ListType,
     return unique(item for line in lines for item in line.items_of_all_readings)
 
 
-def find_legacy_items(
+def find_unlikely_items(
     reader: SectionReader, list_types: Mapping[str, ListType], covered_by_key: Mapping[str, Items]
-) -> LegacyItems:
-    """Return what older versions read from these options, except what is `covered_by_key` anyway."""
-    legacy_items = []
+) -> UnlikelyItems:
+    """Return the unlikely items of these options, except what is `covered_by_key` anyway."""
+    unlikely_items = []
     for key, list_type in list_types.items():
         raw_text = reader.document.raw_lists.get((reader.section, key), "")
-        items = tuple(item for item in list_type.find_legacy_items(raw_text) if item not in covered_by_key[key])
+        items = tuple(item for item in list_type.find_unlikely_items(raw_text) if item not in covered_by_key[key])
         if items:
-            legacy_items.append((key, items))
-    return tuple(legacy_items)
+            unlikely_items.append((key, items))
+    return tuple(unlikely_items)
 
 
-def add_legacy_items(settings: Settings, legacy_items: LegacyItems) -> Settings:
+def add_unlikely_items(settings: Settings, unlikely_items: UnlikelyItems) -> Settings:
     """Return a denial or a mask with all that it covers."""
-    widened_lists = {key: (*getattr(settings, key), *items) for key, items in legacy_items}
+    widened_lists = {key: (*getattr(settings, key), *items) for key, items in unlikely_items}
     return replace(settings, **widened_lists)  # type: ignore[type-var]  # both kinds of settings are dataclasses
 
 

@@ -11,11 +11,11 @@ import re2
 
 from zkdash.common.files import read_toml
 from zkdash.common.globs import glob_to_regex
-from zkdash.config import released
-from zkdash.config.cleaning import Form
+from zkdash.config import loose_lists
+from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.grammar import Item
 from zkdash.config.ini import Document
-from zkdash.config.lists import LegacyItems, find_legacy_items, read_deny_or_mask_list
+from zkdash.config.lists import UnlikelyItems, find_unlikely_items, read_deny_or_mask_list
 from zkdash.config.options import SectionReader, option, options_of
 from zkdash.config.readings import ListType, NameList, PathList, parse_restricting_list, read_lines, unique
 from zkdash.config.values import lines, matching, yes_no
@@ -64,13 +64,11 @@ def _parse_json_path(item: Item) -> str:
 
 
 MASKING_LIST_TYPES: dict[str, ListType] = {
-    "fields": NameList(_parse_field, released.split_fields_like_v1_1),
-    "json_paths": PathList(_parse_json_path, _begins_json_path, released.split_json_paths_like_v1_1, are_patterns=True),
-    "paths": PathList(
-        _parse_masked_path, _begins_masked_path, released.split_masked_paths_like_v1_1, are_patterns=True
-    ),
+    "fields": NameList(_parse_field, loose_lists.split_fields),
+    "json_paths": PathList(_parse_json_path, _begins_json_path, loose_lists.split_json_paths, are_patterns=True),
+    "paths": PathList(_parse_masked_path, _begins_masked_path, loose_lists.split_masked_paths, are_patterns=True),
 }
-_FIELDS_AS_WRITTEN = NameList(lambda item: item.text, released.split_fields_like_v1_1)
+_FIELDS_AS_WRITTEN = NameList(lambda item: item.text, loose_lists.split_fields)
 
 
 @lru_cache(maxsize=8)  # the long default is the same in every configuration
@@ -95,9 +93,9 @@ def _parse_masked_paths(text: str) -> tuple[str, ...]:
 
 def _parse_expressions(text: str) -> tuple[str, ...]:
     expressions = list(lines(_parse_expression)(text))
-    # What version 1.1 masked stays masked.
     with contextlib.suppress(ValueError):
-        expressions += lines(_parse_expression)(released.clean_expressions_like_v1_1(text))
+        as_url, _advice = clean_value(text, Form.EXACT)  # what begins like a URL may have quotes and a comment
+        expressions += lines(_parse_expression)(as_url)
     return unique(expressions)
 
 
@@ -144,7 +142,7 @@ class MaskingConfig:
     unmask_without_sign_in: bool = option("unmask_without_sign_in", "no", yes_no)
     """If nobody signs in, let anyone see masked values on request: yes or no. Otherwise use a grant with unmask =
     yes."""
-    unlikely: LegacyItems = field(default=(), repr=False)
+    unlikely: UnlikelyItems = field(default=(), repr=False)
     """Not in the repr, by whose hash stored snapshots recognise their rules: a comment doesn't make them invalid."""
     fields_as_written: tuple[str, ...] = field(default=(), repr=False)
     """The configured `fields` with their capitals, which separate the words of camelCase. Not in the repr either."""
@@ -182,9 +180,7 @@ def read_masking(document: Document) -> MaskingConfig:
         key: read_deny_or_mask_list(reader, key, list_type, "masked") for key, list_type in MASKING_LIST_TYPES.items()
     }
 
-    legacy_items_by_key = dict(find_legacy_items(reader, MASKING_LIST_TYPES, masked_items_by_key))
-    # An older version's reading may only mask more, so its exceptions (!name) are dropped.
-    legacy_items_by_key["fields"] = tuple(
-        name for name in legacy_items_by_key.get("fields", ()) if not name.startswith("!")
-    )
-    return replace(config, unlikely=tuple((key, items) for key, items in legacy_items_by_key.items() if items))
+    unlikely = dict(find_unlikely_items(reader, MASKING_LIST_TYPES, masked_items_by_key))
+    # An unlikely reading may only mask more, so its exceptions (!name) are dropped.
+    unlikely["fields"] = tuple(name for name in unlikely.get("fields", ()) if not name.startswith("!"))
+    return replace(config, unlikely=tuple((key, items) for key, items in unlikely.items() if items))

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from zkdash.config import grammar, released
+from zkdash.config import grammar, loose_lists
 from zkdash.config.grammar import BeginsItem, Item, Line
 
 Items: TypeAlias = tuple[str, ...]
@@ -33,6 +33,7 @@ _LDAP_NAME = re.compile(
     """,
     re.IGNORECASE | re.VERBOSE,
 )
+_WORD = re.compile(r"[^,\s]+")
 _BREAK_WITHIN_LDAP_NAME = re.compile(r"(=.*,)\s*\n\s*(?=dc=)", re.IGNORECASE)
 _LAST_PART_OF_LDAP_NAME = re.compile(r"(?:dc|o|c)=", re.IGNORECASE)
 
@@ -42,7 +43,7 @@ class Readings:
     """What a line can mean.
 
     `items_if_granting` is the reading for whatever gives access. `possible_readings` has each way to read it.
-    `looks_mistyped` is whether the grammar itself leaves a doubt. Otherwise, any further readings are version 1.1's.
+    `looks_mistyped` is whether the grammar itself leaves a doubt. Otherwise, only the loose reading may differ.
     """
 
     text: str
@@ -63,7 +64,7 @@ class PathList:
 
     parse: Callable[[Item], str]
     begins_item: BeginsItem
-    split_like_v1_1: Callable[[str], list[str]] | None = None
+    split_loosely: Callable[[str], list[str]] | None = None
     are_patterns: bool = False
 
     def format_items(self, items: Items) -> str:
@@ -73,8 +74,8 @@ class PathList:
         """Raises ValueError if no reading is valid."""
         whole_line = self._split(line.text)
         readings = [whole_line, self._split(line.certain_part)]
-        if self.split_like_v1_1:
-            readings += _read_like_v1_1(self.split_like_v1_1, line)
+        if self.split_loosely:
+            readings += _read_loosely(self.split_loosely, line)
         if _begins_with_unclosed_quote(whole_line):
             without_opening_quote = line.certain_part.strip()[1:]
             readings.append(self._split(without_opening_quote))
@@ -98,11 +99,11 @@ class PathList:
             return True
         return any(_MAY_BE_SEVERAL_PATHS.search(item.text) for item in whole_line if item.is_bare)
 
-    def find_legacy_items(self, raw_text: str) -> Items:
-        """Return what older versions covered: each whole line, even with an ordinary comment."""
-        paths = released.split_lines_like_v1_0(raw_text)
-        if self.split_like_v1_1:
-            paths += _split_like_v1_1(self.split_like_v1_1, raw_text)
+    def find_unlikely_items(self, raw_text: str) -> Items:
+        """Return each whole line as one path, with its quotes and its comment, and the loose reading of the text."""
+        paths = [line.strip() for line in raw_text.split("\n") if line.strip()]
+        if self.split_loosely:
+            paths += _split_loosely(self.split_loosely, raw_text)
         return _parse_ignoring_errors(self.parse, paths)
 
 
@@ -111,7 +112,7 @@ class NameList:
     """A list whose items are separated by spaces, too. `may_contain_spaces` is whether such names often contain one."""
 
     parse: Callable[[Item], str]
-    split_like_v1_1: Callable[[str], list[str]] = released.split_names_like_v1_1
+    split_loosely: Callable[[str], list[str]] = loose_lists.split_names
     may_contain_spaces: bool = False
 
     def format_items(self, items: Items) -> str:
@@ -126,7 +127,7 @@ class NameList:
             readings.append(_split_into_multiword_names(line.certain_part))
         looks_mistyped = len(_parse_readings(self.parse, readings)) > 1
 
-        readings += _read_like_v1_1(self.split_like_v1_1, line)
+        readings += _read_loosely(self.split_loosely, line)
         possible_readings = _parse_readings(self.parse, readings)
 
         # What may be a comment gives nobody access, except for a word such as #extern, which names nobody else.
@@ -145,14 +146,13 @@ class NameList:
         """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
         return (self.may_contain_spaces or "," in text) and _has_only_unquoted_items(text)
 
-    def find_legacy_items(self, raw_text: str) -> Items:
-        """Return the names that older versions covered, such as "a;b", and those with spaces or commas.
+    def find_unlikely_items(self, raw_text: str) -> Items:
+        """Return the names that contain what usually separates names, such as "a;b" and "Jane Doe".
 
-        Before 1.1, each word of a comment or in quotes was a name, too. These are left out: "# asked by ada" must not
-        lock her out.
+        The words of a comment or in quotes are left out: "# asked by ada" must not lock her out.
         """
-        names = _find_bare_names_of_v1_0(raw_text)
-        names += _split_like_v1_1(self.split_like_v1_1, raw_text)
+        names = _find_bare_words(raw_text)
+        names += _split_loosely(self.split_loosely, raw_text)
         for line in grammar.split_lines(raw_text):
             names += [item.text for item in _split_into_multiword_names(line.text)]
         return _parse_ignoring_errors(self.parse, names)
@@ -199,27 +199,25 @@ def _begins_with_unclosed_quote(items: list[Item]) -> bool:
     return items[0].is_bare and items[0].text.startswith(grammar.OPENING_QUOTES)
 
 
-def _find_bare_names_of_v1_0(raw_text: str) -> list[str]:
-    """Return the names that version 1.0 read outside of quotes and comments, and those that begin with #."""
+def _find_bare_words(raw_text: str) -> list[str]:
+    """Split only at commas and white space. Leave out what is in quotes, and all but #words in comments."""
     bare = grammar.remove_enclosed(raw_text)
-    names_with_hash = [name for name in released.split_names_like_v1_0(bare) if name.startswith("#")]
-    names_before_comments = released.split_names_like_v1_0(grammar.remove_comments(bare))
+    names_with_hash = [name for name in _WORD.findall(bare) if name.startswith("#")]
+    names_before_comments = _WORD.findall(grammar.remove_comments(bare))
     return [name for name in names_with_hash + names_before_comments if _is_whole_name(name)]
 
 
-def _read_like_v1_1(split: Callable[[str], list[str]], line: Line) -> list[list[Item]]:
-    """Return the reading of version 1.1, or none if it refused the line. What is in backticks has only one reading."""
-    items = [Item(text) for text in _split_like_v1_1(split, line.text)]
+def _read_loosely(split: Callable[[str], list[str]], line: Line) -> list[list[Item]]:
+    """Return the loose reading, if the line has one. What is in backticks has only one reading."""
+    items = [Item(text) for text in _split_loosely(split, line.text)]
     if not items:
         return []
 
-    # That has left out what is in backticks, which version 1.1 didn't know.
     in_backticks = [item for item in grammar.split_items(line.text, grammar.always_begins_item) if item.is_verbatim]
-    reading = items + in_backticks
-    return [reading]
+    return [items + in_backticks]
 
 
-def _split_like_v1_1(split: Callable[[str], list[str]], text: str) -> list[str]:
+def _split_loosely(split: Callable[[str], list[str]], text: str) -> list[str]:
     text = grammar.remove_verbatim(text).replace('""', '"')  # "$NAME", with more quotes from an env file
     try:
         return split(text)

@@ -38,7 +38,7 @@ def mark_untrusted_clusters(document: Document, clusters: Iterable[ClusterConfig
 def check_overridden_access(document: Document) -> None:
     """Refuse an included file's change to a denial or a public page that the main configuration has by tags.
 
-    With names, released versions allowed that, so it's only a warning.
+    If it selects clusters by name, that's only a warning.
     """
     untrusted_files = _list_untrusted_files(document)
     for section, settings in document.main_values.items():

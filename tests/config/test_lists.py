@@ -2,35 +2,29 @@
 
 from __future__ import annotations
 
-import json
-import lzma
-import re
 import unicodedata
-from collections import defaultdict
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.release import record_lists
-from tests.release.record import RELEASES
 from tests.support.builders.config import Configured
-from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
+from tests.support.builders.effects import Effect
+from zkdash.access.permissions import sees_no_less
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe
-from zkdash.config import ini, values
-from zkdash.config.access import read_access, read_users
+from zkdash.config import values
+from zkdash.config.access import read_users
 from zkdash.config.cleaning import clean_value
 from zkdash.config.grammar import format_list, write_item
-from zkdash.config.lists import add_unlikely_items
-from zkdash.config.masking import read_masking
 from zkdash.config.options import Option, option
-from zkdash.config.sections import find_forms
+from zkdash.features.notes.audiences import fingerprint_access
 from zkdash.znodes.masking.rules import MaskingRules
 
 ACCESS = "[zookeeper:prod]\nservers = h\n[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n"
 GRANT = ACCESS + "[grant:x]\nusers = *\n"
 DENIAL = GRANT + "role = none\n"
+ALL_EXCEPT = GRANT + "[grant:no]\nrole = none\n"
 
 SIGNS = st.sampled_from(" ,;#/`'\"$*[]-=:|\\“”，、；：\xa0\u200b")
 TRAPS = st.sampled_from([", ", " #", " # ", " ; ", ", /", "``", "$a", "a", "b"])
@@ -147,8 +141,9 @@ def test_each_spelling_that_a_warning_offers_is_clear(configured, section, line)
 
 @pytest.mark.parametrize("written", ['"ZK prod admins"', "`ZK prod admins`", "`ZK prod admins`  # asked by `ada` prod"])
 def test_denial_of_a_long_name_does_not_deny_its_words(configured, written):
-    (denial,) = configured(f"{DENIAL}groups = {written}\n").access.grants
-    assert add_unlikely_items(denial, denial.unlikely).groups == ("ZK prod admins",)
+    effect = Effect(configured(f"{ALL_EXCEPT}groups = {written}\n"))
+    assert not effect.lets_read("bob", "ZK prod admins")
+    assert effect.lets_read("bob", "ZK,prod,admins,asked,ada")
 
 
 def test_missing_backtick_is_named(configured):
@@ -227,57 +222,68 @@ def test_group_in_the_users_file_may_begin_with_a_number_sign(configured):
     assert [user.groups for user in read_users(path)] == [("ops", "#extern"), ("ops",)]
 
 
-def read_released_lists(kind):
-    """Return all that any release read from each value."""
-    items = defaultdict(set)
-    for version in record_lists.COMMITS:
-        recorded = json.loads(lzma.decompress((RELEASES / version / "lists.json.xz").read_bytes()))
-        for value, read in recorded[kind].items():
-            items[value].update(item for item in read if not is_accident(version, kind, item, value))
-    return items
+@pytest.mark.parametrize(
+    ("line", "hidden"),
+    [
+        ("users = Jane Doe", {"user": "Jane Doe"}),
+        ("users = a;b c", {"user": "a;b"}),
+        ("users = ada  #extern", {"user": "#extern"}),
+        ("users = team：ops", {"user": "team:ops"}),
+        ('users = "Jane\n  Doe"', {"user": "Jane Doe"}),
+        ("groups = 销售、市场", {"groups": "销售、市场"}),
+        ("groups = CN=ops,OU=x", {"groups": "CN=ops,OU=x"}),
+        ("users = *\nclusters = `vault`", {"cluster": "vault"}),
+        ("users = *\nclusters = dev #and vault", {"cluster": "vault"}),
+        ("users = *\npaths = /t/C # 2", {"path": "/t/C # 2"}),
+        ("users = *\npaths = /a, /b", {"path": "/a, /b"}),
+        ("users = *\npaths = /secrets, vault", {"path": "/secrets"}),
+    ],
+)
+def test_denial_covers_every_reading(configured, line, hidden):
+    effect = Effect(configured(f"{ALL_EXCEPT}{line}\n"))
+    assert not effect.lets_read(**{"user": "bob"} | hidden)
+    assert effect.lets_read("bob")
 
 
-def is_accident(version, kind, item, value):
-    """Return whether an old version took a piece of the notation for an item."""
-    if kind == "masked expressions":
-        is_built_in = item not in value and "https" not in item  # 0.1 listed its own beside those that are written
-        return is_built_in or item.startswith("- ")  # without YAML's dash, it masks more
-    if kind == "masked paths":
-        return item.endswith("/")  # no znode's path does
-    if kind in ("denied paths", "masked json_paths"):
-        return False
+@pytest.mark.parametrize(
+    ("line", "hidden"),
+    [
+        ("paths = /t/C # 2", {"path": "/t/C # 2"}),
+        ("paths = /a\u3000b", {"path": "/a b"}),
+        ("paths = token pin", {"path": "/app/pin"}),
+        ("paths = /a：b *pin*", {"path": "/a:b"}),
+        ("fields = card number", {"data": '{"card number": "MARKER"}'}),
+        ("fields = pin|cvv", {"data": "cvv=MARKER"}),
+        ("fields = cvv:", {"data": "cvv=MARKER"}),
+        ("fields = .*card.*", {"data": "my_card_2=MARKER"}),
+        ("fields = !db password", {"data": '{"db password": "MARKER"}'}),
+        ("json_paths = $.a：b $['c, d']", {"data": '{"a:b": "MARKER"}'}),
+        ("expressions = https://h/(\\S+)  # why", {"data": "https://h/MARKER"}),
+    ],
+)
+def test_mask_covers_every_reading(configured, line, hidden):
+    effect = Effect(configured(f"[masking]\n{line}\n"))
+    assert effect.masks(**hidden)
+    assert not effect.masks("name=MARKER")
 
-    is_sign = item in ("-", "#", ";")
-    is_word_in_quotes = version in ("0.1.0", "1.0.0") and value.startswith('"')
-    has_one_bracket = item.count("[") != item.count("]")
-    comment = re.search(r"  # why$| ; Domain Admins", value)
-    return is_sign or is_word_in_quotes or has_one_bracket or (comment is not None and item in value[comment.start() :])
+
+def read_permissions(configured, denied_paths):
+    return Effect(configured(f"{ALL_EXCEPT}users = *\npaths = {denied_paths}\n")).permissions("ada")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("kind", record_lists.SECTIONS)
-def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
-    effect, key = kind.split()
-    lost = []
-    for value, items in read_released_lists(kind).items():
-        document = ini.read([record_lists.write_configuration(kind, value, tmp_path)], {}, find_forms)
-        read = read_access(document, (), ()).grants[0] if effect == "denied" else read_masking(document)
-        covered = getattr(add_unlikely_items(read, read.unlikely), key)
-
-        assert document.errors == [], value
-        lost += [(item, value) for item in items if item not in covered]
-    assert lost == []
+@pytest.mark.parametrize(("paths", "stored_hash"), [("/a, /b", "030537873520"), ("/a  # why", "73c57daf626d")])
+def test_stored_notes_recognise_the_access_of_their_author(configured, paths, stored_hash):
+    assert fingerprint_access(read_permissions(configured, paths)).startswith(stored_hash)
 
 
 def test_comment_after_a_denial_or_a_mask_ends_no_snapshot(configured):
-    """The hash is that of version 1.1, which stored it with each snapshot."""
+    """Stored snapshots have this hash."""
     masking = configured("[masking]\npaths = /a  # why\n").masking
     assert hash_masking_rules(masking) == "6fd5e323ddb0b70b61a51d6b97d7b938251f6495ad68395debdb2cb7a05945b1"
 
-    everything = Grant("all", Role.VIEWER)
-    then = Permissions(frozenset({everything, Grant("x", None, paths=("/a",))}))
-    commented = Grant("x", None, paths=("/a", "/a # why"), unlikely_paths=frozenset({"/a # why"}))
-    assert sees_no_less(Permissions(frozenset({everything, commented})), then, ["prod"])
+    earlier = read_permissions(configured, "/a")
+    assert sees_no_less(read_permissions(configured, "/a # why"), earlier, ["prod"])
+    assert not sees_no_less(read_permissions(configured, "/a, `/a # why`"), earlier, ["prod"])
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.release.record_lists import COMMITS
-
-LAST_RELEASE = list(COMMITS.values())[-1]
+LAST_RELEASE = "77b7a0d8"
 PACKAGE = Path("zkdash")
 HUNK = re.compile(r"@@ -\S+ \+(?P<first>\d+)(?:,(?P<count>\d+))? @@")
 

@@ -29,8 +29,11 @@ class Effect:
         return b"MARKER" not in mask(data.encode(), path, compile_rules(self.config.masking))
 
     def lets_read(self, user, groups="", cluster="prod", path="/"):
+        return self.permissions(user, groups).sees(cluster, path)
+
+    def permissions(self, user, groups=""):
         """`groups` are a proxy's header."""
-        return self._access.permissions(user, read_groups_header([groups])).sees(cluster, path)
+        return self._access.permissions(user, read_groups_header([groups]))
 
     def denies(self, user, group="", cluster="prod", path="/"):
         grants = self._access.permissions(user, (group,) if group else ()).grants

@@ -245,6 +245,16 @@ def test_denial_covers_every_reading(configured, line, hidden):
     assert effect.lets_read("bob")
 
 
+@pytest.mark.parametrize("clusters", ["`vault`", "dev #and vault"])
+def test_every_reading_of_a_denial_follows_a_rename_and_limits_paths(configured, clusters):
+    renamed = "[zookeeper:safe]\nservers = zk2:2181\nformer_name = vault\n"
+    config = configured(f"{ALL_EXCEPT}users = *\npaths = /keys\nclusters = {clusters}\n{renamed}")
+
+    assert not Effect(config).lets_read("bob", cluster="safe", path="/keys")
+    assert Effect(config).lets_read("bob", cluster="prod", path="/keys")
+    assert (config.access.limits_paths("safe"), config.access.limits_paths("prod")) == (True, False)
+
+
 @pytest.mark.parametrize(
     ("line", "hidden"),
     [

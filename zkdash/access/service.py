@@ -312,9 +312,9 @@ class AccessService(Service):
     def _build_grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
         with_all_readings = add_unlikely_items(config, config.unlikely)
-        clusters = with_all_readings.name_patterns
+        clusters = config.name_patterns
         if role is None:
-            clusters += tuple(later for later, name in self._later_names.items() if with_all_readings.covers_name(name))
+            clusters += tuple(later for later, name in self._later_names.items() if config.covers_name(name))
         people = self.config.get_people(config)
         return Grant(
             name=config.name,

@@ -154,13 +154,18 @@ class GrantConfig:
         return get_selector(self.clusters)
 
     @property
+    def _widest_selector(self) -> ClusterSelector:
+        """The selector with all that a denial may mean."""
+        return get_selector((*self.clusters, *dict(self.unlikely).get("clusters", ())))
+
+    @property
     def name_patterns(self) -> tuple[str, ...]:
         """The names and patterns of all clusters that it covers now."""
-        return (*self.selector.list_certain_patterns(is_denial=self.role == "none"), *self.further_names)
+        return (*self._widest_selector.list_certain_patterns(is_denial=self.role == "none"), *self.further_names)
 
     def covers(self, cluster: ClusterIdentity) -> bool:
         if self.role == "none":
-            return self.selector.matches_for_denial(cluster)
+            return self._widest_selector.matches_for_denial(cluster)
         return self.selector.matches_for_access(cluster)
 
     def covers_name(self, cluster: str) -> bool:
@@ -199,7 +204,7 @@ def _parse_sign_in(text: str) -> str:
     if text.lower() in ("ldap", "ad", "saml"):
         raise ValueError(
             "write oidc, and put a provider such as Keycloak in between; "
-            "see docs/reference/sign-in.md#ldap-and-active-directory"
+            "see /help/sign-in#ldap-and-active-directory"
         )
     return values.one_of("none", "basic", "proxy", "oidc")(text)
 

@@ -19,7 +19,6 @@ from tests.support.website.site import running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import StatusConfig
-from zkdash.features.clusters.session_availability import compute_session_availability
 from zkdash.features.sharing.status_content import build_status_page
 from zkdash.status import outage_log
 from zkdash.store import schema
@@ -55,12 +54,6 @@ async def test_summed_up_lane_has_the_same_durations_and_counts(site, monkeypatc
 
     assert len(summed_up) < len(exact) / 4
     assert describe_lane(to_spans(summed_up, 0), since, until) == describe_lane(to_spans(exact, 0), since, until)
-    for days in (1, 4, 7, 90):
-        expected = compute_session_availability(exact, until - days * DAY_MS, until, 10_000)
-        found = compute_session_availability(summed_up, until - days * DAY_MS, until, 10_000)
-        assert replace(found, interruptions=(), unlisted_count=0) == replace(expected, interruptions=())
-        assert found.interruptions[:200] == expected.interruptions[:200]
-        assert len(found.interruptions) + found.unlisted_count == len(expected.interruptions)
 
 
 async def test_restart_while_flapping_stays_a_gap(store_url, tmp_path):
@@ -143,6 +136,7 @@ async def test_figures_that_are_not_known_yet_are_not_zero(site, monkeypatch):
     assert {row[name] for row in rows for name in ("down", "up", "not_monitored", "outage_count")} == {""}
     availability = json.loads(await site.text(f"/api/v1/clusters/{FLAPPING_CLUSTER}/availability"))
     assert {value for window in availability["windows"] for value in window["uptime"].values()} == {None}
+    assert {(window["ratio"], window["up"]) for window in availability["windows"]} == {(None, 0)}
 
 
 async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availability(site):

@@ -214,6 +214,7 @@ async def read_impacts(site):
 
 async def read_outage_counts(site):
     availability = await site.text("/clusters/a/availability")
+    day = (await read_json(site, "clusters/a/availability"))["windows"][0]
     return {
         "overview": int(await find(site, "/", r'id="night"><a [^>]*>(\d+) outage') or 0),
         "timeline": int(await find(site, "/timeline", r'id="outage-totals">(\d+) outage') or 0),
@@ -221,7 +222,9 @@ async def read_outage_counts(site):
         "month": int(await find(site, "/timeline/uptime", r"(\d+) outage") or 0),
         "API": sum(outage["lowers_uptime"] for outage in (await read_json(site, "outages"))["outages"]),
         "API's month": (await read_json(site, "uptime"))["outage_count"],
-        "API's uptime": (await read_json(site, "clusters/a/availability"))["windows"][0]["uptime"]["outage_count"],
+        "API's uptime": day["uptime"]["outage_count"],
+        "API's window": day["outages_total"],
+        "its list": len(day["outages"]),
     }
 
 

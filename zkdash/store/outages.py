@@ -107,6 +107,7 @@ class OutageFilter:
     before: int | None = None
     event_id: int | None = None
     kinds: Collection[OutageKind] = OUTAGE_KINDS
+    impact: str | None = None
 
 
 def _select_matching(filters: OutageFilter, *columns: Any) -> list[Select[Any]]:
@@ -117,6 +118,7 @@ def _select_matching(filters: OutageFilter, *columns: Any) -> list[Select[Any]]:
         (filters.before, lambda before: outages.c.id < before),
         (filters.event_id, lambda event_id: outages.c.event_id == event_id),
         (filters.kinds, _is_of_any_kind),
+        (filters.impact, lambda impact: outages.c.impact == impact),
     )
     query = select(*columns).where(*conditions)
     if filters.since is None:

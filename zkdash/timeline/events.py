@@ -97,10 +97,6 @@ class Flapping:
     def worst_state(self) -> State:
         return State.LOST if self.count_by_state[State.LOST] else State.SUSPENDED
 
-    @property
-    def interruption_count(self) -> int:
-        return self.count_by_state[State.CONNECTED]
-
     def split_ms(self, length_ms: int) -> dict[State, int]:
         """Divide its length among the states. It's shorter than they are if a clock was set."""
         lost_ms = min(self.trouble_ms_by_state[State.LOST], length_ms)

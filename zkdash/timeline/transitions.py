@@ -16,9 +16,9 @@ from zkdash.store.schema import Connection
 from zkdash.timeline.events import Flapping, Transition, transition_from_row
 
 MAX_EXACT_TRANSITIONS = 640
-"""So many of a cluster's newest transitions are always read: enough for the 200 interruptions that the API lists."""
+"""So many of a cluster's newest transitions are always read."""
 SLOT_COUNT = 360
-"""The older ones are summed up in so many slots. With 90 days, no slot has parts of two of the API's windows."""
+"""The older ones are summed up in so many slots."""
 _MIN_CONNECTIONS_TO_SUM_UP = 3
 _TRANSITIONS_PER_READ = 1_000
 

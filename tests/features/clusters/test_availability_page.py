@@ -5,15 +5,23 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
+from operator import itemgetter
 from pathlib import Path
 
 import pytest
 
+from tests.support.website.api import fits_document
 from tests.support.website.html import Page
 from tests.support.website.site import READS, Site, config_of, running_site
 from tests.support.website.trouble import block_writes_briefly, disconnect_briefly, start_maintenance
+from zkdash.common.clock import format_iso_time
+from zkdash.common.spans import DAY_MS
 from zkdash.features.clusters.availability import drop_redundant_windows
-from zkdash.status.uptime import WINDOWS_MS, Period, UptimeHistory
+from zkdash.features.clusters.availability_api import to_window_json
+from zkdash.rules.rule import Impact
+from zkdash.status.outages import Outage
+from zkdash.status.uptime import WINDOWS_MS, Period, PeriodIndex, UptimeHistory
 from zkdash.web.core.formatting import format_percent
 
 
@@ -81,17 +89,6 @@ async def test_a_cluster_without_outages_says_so(shared_site: Site) -> None:
     assert "No outages while monitored" in await shared_site.text("/clusters/a/availability")
 
 
-async def test_seconds_of_the_session_add_up(site: Site) -> None:
-    site["a"].drop()
-    await site.recorded(3)
-    told = json.loads(await site.text("/api/v1/clusters/a/availability"))
-    assert [one["window"] for one in told["windows"]] == ["24h", "7d", "30d", "90d"]
-    day = told["windows"][0]
-    assert round(day["up"] + day["suspended"] + day["lost"] + day["unknown"]) == 86_400
-    assert [(one["lost"], one["ended"]) for one in day["outages"]] == [(False, False)]
-    assert day["unknown"] > 86_000
-
-
 @READS
 async def test_unknown_parameters_are_ignored_on_pages_and_refused_by_the_api(shared_site: Site) -> None:
     page = await shared_site.text("/clusters/a/availability?utm=<1>")
@@ -123,22 +120,81 @@ def test_availability_is_never_rounded_up_to_100_percent(ratio: float | None, te
 
 
 async def read_last_day(site: Site) -> dict:
-    return json.loads(await site.text("/api/v1/clusters/a/availability"))["windows"][0]
+    """Return the API's shortest window, and fail unless the page has the same uptime."""
+    day = (await fits_document(site, "/api/v1/clusters/a/availability"))["windows"][0]
+    downtime = day["suspended"] + day["lost"]
+    assert day["up"] + downtime + day["unknown"] == pytest.approx(86_400)
+    assert (day["ratio"], day["up"], downtime) == pytest.approx(itemgetter("ratio", "up", "down")(day["uptime"]))
+    assert ("100% uptime" in Page(await site.text("/clusters/a/availability")).line) == (day["ratio"] == 1)
+    return day
 
 
-async def test_blocked_writes_lower_the_uptime_but_not_the_released_ratio(site: Site) -> None:
-    await block_writes_briefly(site, "a")
-    day = await read_last_day(site)
-    assert day["uptime"]["ratio"] < day["ratio"] == 1
-    assert (day["uptime"]["outage_count"], day["outages_total"]) == (1, 0)
-    assert "Writes stalled" in await site.text("/clusters/a/availability")
+async def stop_briefly(site: Site, name: str) -> None:
+    site[name].drop()
+    site[name].time_out()
+    await site.settled()
+    site[name].connect(session_id=2)
+    await site.settled()
 
 
-async def test_disconnect_lowers_the_released_ratio_but_not_the_uptime(site: Site) -> None:
+async def test_api_lists_stops_and_stalled_writes_but_no_disconnect(site: Site) -> None:
     await disconnect_briefly(site, "a")
     day = await read_last_day(site)
-    assert day["ratio"] < day["uptime"]["ratio"] == 1
-    assert "No outages while monitored" in await site.text("/clusters/a/availability")
+    assert (day["ratio"], day["outages_total"], day["outages"]) == (1, 0, [])
+
+    await block_writes_briefly(site, "a")
+    day = await read_last_day(site)
+    assert day["suspended"] > day["lost"] == 0
+
+    await stop_briefly(site, "a")
+    day = await read_last_day(site)
+    assert day["lost"] > 0
+    assert [(outage["lost"], outage["ended"]) for outage in day["outages"]] == [(True, True), (False, True)]
+
+
+async def test_planned_stop_is_no_outage_in_the_api(site: Site) -> None:
+    await start_maintenance(site, "a")
+    await stop_briefly(site, "a")
+
+    day = await read_last_day(site)
+    assert (day["lost"], day["outages_total"], day["outages"]) == (0, 0, [])
+
+
+NOW = 100 * DAY_MS
+OUTAGE = Outage(id=1, cluster="a", event_id=7, rule="lost", impact=Impact.UNAVAILABLE, started_at=NOW - 50_000)
+
+
+def test_unmonitored_time_and_maintenance_are_neither_up_nor_down() -> None:
+    monitored = [Period(NOW - 100_000, NOW - 40_000), Period(NOW - 10_000, NOW)]
+    maintenance = PeriodIndex([NOW - 100_000], [NOW - 80_000])
+    history = UptimeHistory(monitored, PeriodIndex([OUTAGE.started_at], [NOW]), maintenance=maintenance)
+
+    day = to_window_json("24h", history, [OUTAGE], PeriodIndex(), now=NOW)
+
+    assert (day["up"], day["lost"], day["unknown"], day["ratio"]) == (30, 20, 86_350, 0.6)
+
+
+@pytest.mark.parametrize(
+    ("changes", "new_addresses_at", "expected"),
+    [
+        ({}, 0, [(NOW - 50_000, NOW, False)]),
+        ({"ended_at": NOW - 5, "is_unwatched": True}, 0, [(NOW - 50_000, NOW - 5, False)]),
+        ({"started_at": 1, "ended_at": NOW - 5}, 0, [(NOW - DAY_MS, NOW - 5, True)]),
+        ({"started_at": 1, "ended_at": NOW - DAY_MS - 1}, 0, []),
+        ({"ended_at": NOW - 5}, NOW - 5, []),
+    ],
+    ids=["ongoing", "unwatched", "begins before the window", "ends before it", "at other addresses"],
+)
+def test_window_lists_the_outages_that_it_counts(changes: dict, new_addresses_at: int, expected: list) -> None:
+    outage = replace(OUTAGE, **changes)
+    history = UptimeHistory([], PeriodIndex([outage.started_at], [outage.end_as_of(NOW)]), new_addresses_at)
+
+    day = to_window_json("24h", history, [outage], PeriodIndex(), now=NOW)
+
+    assert day["outages_total"] == len(expected)
+    assert [(each["start"], each["end"], each["ended"]) for each in day["outages"]] == [
+        (format_iso_time(start), format_iso_time(end), ended) for start, end, ended in expected
+    ]
 
 
 def test_windows_that_reach_back_before_watching_began_are_left_out() -> None:

@@ -35,7 +35,7 @@ async def show_availability(request: web.Request) -> web.Response:
 
     visible = visible_to(request)
     now = now_ms()
-    history = await _read_history(visible, cluster.name, now)
+    history = await read_history(visible, cluster.name, now)
     uptime_by_window = history.compute_uptime_by_window(now)
     uptime = uptime_by_window[window]
     rows = choose_rows(uptime_by_window, window)
@@ -92,11 +92,11 @@ def _url_of_timeline(cluster: str, window: str, uptime: Uptime) -> str:
 
 async def read_uptime_by_window(visible: Visible, cluster: str, now: int) -> dict[str, Uptime]:
     """Return a cluster's uptime in each window, shortest first. Raises StoreUnavailable."""
-    history = await _read_history(visible, cluster, now)
+    history = await read_history(visible, cluster, now)
     return history.compute_uptime_by_window(now)
 
 
-async def _read_history(visible: Visible, cluster: str, now: int) -> UptimeHistory:
+async def read_history(visible: Visible, cluster: str, now: int) -> UptimeHistory:
     histories = await visible.outages.read_uptime([cluster], now - LONGEST_WINDOW_MS)
     return histories[cluster]
 

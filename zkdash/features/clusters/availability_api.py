@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Annotated
 
@@ -9,14 +11,12 @@ from aiohttp import web
 
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
-from zkdash.features.clusters.availability import MAX_LISTED_OUTAGES, read_uptime_by_window
-from zkdash.features.clusters.session_availability import (
-    Interruption,
-    SessionAvailability,
-    compute_session_availability,
-)
-from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOWS_MS, Uptime
-from zkdash.web.api import Fields, Keywords, get
+from zkdash.features.clusters.availability import MAX_LISTED_OUTAGES, read_history
+from zkdash.rules.rule import Impact
+from zkdash.status.outages import Outage
+from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOWS_MS, PeriodIndex, Uptime, UptimeHistory
+from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.web.api import Fields, Keywords, Time, get
 from zkdash.web.core.visibility import require_cluster, visible_to
 
 
@@ -40,31 +40,37 @@ class UptimeJson(Fields, source=Uptime):
     outage_count: int | None
 
 
-class OutageJson(Fields, source=Interruption):
-    """A period in which zkdash's session with the cluster was SUSPENDED or LOST.
+class OutageJson(Fields, source=Outage):
+    """An outage that lowers the uptime. /api/v1/outages has its cause, and the other kinds of records.
 
     start: When it started, or the start of the window if that is later.
-    end: When it ended or was last observed.
-    lost: Whether the session was LOST, not only SUSPENDED.
-    ended: Whether zkdash saw it end. Otherwise it's ongoing, or zkdash stopped monitoring.
-    event_id: The id of the event that started it.
+    end: When it ended, ran into planned maintenance, or was last observed.
+    lost: Whether the cluster was down or unreachable. Otherwise only writes were stalled.
+    ended: False while it's ongoing, and if zkdash stopped monitoring before its end.
+    event_id: The id of the event that started it, which may belong to another cluster on the same servers.
     """
 
+    start: Time
+    end: Time
+    lost: bool
+    ended: bool
 
-class WindowJson(Fields, source=SessionAvailability):
-    """The availability in a time window that ends now. All fields but `uptime` describe zkdash's own session.
 
-    `up`, `suspended`, `lost` and `unknown` add up to the length of the window.
+class WindowJson(Fields, source=Uptime):
+    """The uptime that pages show, in a time window that ends now.
+
+    `up`, `suspended`, `lost` and `unknown` add up to the length of the window. While zkdash is still deriving outages
+    from its events, all of it is `unknown`.
 
     window: The length of the window.
     since: When it starts.
     until: When it ends: now.
-    ratio: The share of the monitored time in which the session was connected, 0 to 1; null if it wasn't monitored.
-    up: Seconds CONNECTED.
-    suspended: Seconds SUSPENDED.
-    lost: Seconds LOST.
-    unknown: Seconds in which zkdash wasn't running or was still connecting. They don't count in `ratio`.
-    outages_total: The number of periods in which the session wasn't connected.
+    ratio: The share of the monitored time outside maintenance without downtime, 0 to 1; null if there is no such time.
+    up: Seconds without downtime or maintenance.
+    suspended: Seconds of downtime in outages that only stalled writes.
+    lost: Seconds of all other downtime: the cluster was down or unreachable.
+    unknown: Seconds that count as neither up nor down: the cluster wasn't monitored, or was in planned maintenance.
+    outages_total: The number of known outages of ZooKeeper itself in the window.
     """
 
     window: Annotated[str, Keywords(enum=list(WINDOWS_MS))]
@@ -73,15 +79,15 @@ class WindowJson(Fields, source=SessionAvailability):
     lost: float
     unknown: float
     outages_total: int
-    outages: Annotated[list[OutageJson], f"The latest {MAX_LISTED_OUTAGES} of these periods, newest first."]
+    outages: Annotated[list[OutageJson], f"The latest {MAX_LISTED_OUTAGES} of these outages, newest first."]
     uptime: UptimeJson
 
 
 class AvailabilityJson(Fields):
-    """The availability of a cluster: its uptime, and how much of the time zkdash's session was connected.
+    """The uptime and outages of a cluster.
 
     cluster: The cluster's name.
-    incomplete: Whether `uptime` may be missing outages, because zkdash hasn't recorded them all yet.
+    incomplete: Whether outages may be missing, because zkdash hasn't recorded them all yet.
     """
 
     incomplete: bool
@@ -94,19 +100,52 @@ async def get_availability(request: web.Request) -> AvailabilityJson:
     cluster = require_cluster(request)
     visible = visible_to(request)
     now = now_ms()
-    uptime_by_window = await read_uptime_by_window(visible, cluster.name, now)
-    lanes = await visible.events.lanes([cluster.name], now - LONGEST_WINDOW_MS, now)
-    startup_grace_ms = round(cluster.config.session_timeout_s * 1000)
+    history = await read_history(visible, cluster.name, now)
+    downtime = OutageFilter((cluster.name,), since=now - LONGEST_WINDOW_MS, until=now, kinds=(OutageKind.DOWNTIME,))
+    outages = await visible.outages.find(downtime, MAX_LISTED_OUTAGES)
+    stalls_by_cluster = await visible.outages.read_periods(replace(downtime, impact=Impact.NO_WRITES))
+    stalls = PeriodIndex.of(stalls_by_cluster.get(cluster.name, {}).get(OutageKind.DOWNTIME, []))
 
-    windows = []
-    async for name, uptime in in_slices(uptime_by_window.items()):
-        session = compute_session_availability(lanes[cluster.name], uptime.since, now, startup_grace_ms)
-        windows.append(_to_window_json(name, session, uptime))
-    is_incomplete = visible.outages.is_incomplete or not all(each.is_known for each in uptime_by_window.values())
+    windows = [to_window_json(name, history, outages, stalls, now=now) async for name in in_slices(WINDOWS_MS)]
+    is_incomplete = visible.outages.is_incomplete or not history.is_known
     return AvailabilityJson(cluster=cluster.name, incomplete=is_incomplete, windows=windows)
 
 
-def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -> WindowJson:
+def to_window_json(
+    window: str, history: UptimeHistory, outages: Sequence[Outage], stalls: PeriodIndex, *, now: int
+) -> WindowJson:
+    """`outages` are the latest ones of any window, and `stalls` the times of all that only stalled writes."""
+    since = now - WINDOWS_MS[window]
+    uptime = history.compute_uptime(since, now)
+    stalled_ms = replace(history, outages=stalls).compute_uptime(since, now).down_ms
+    stalled_ms = min(stalled_ms, uptime.down_ms)  # a record may have changed between the two reads
+    counted_since = max(since, history.new_addresses_at + 1)
+    listed = [_to_outage_json(outage, since, now) for outage in outages if outage.end_as_of(now) >= counted_since]
+
+    return WindowJson.from_object(
+        uptime,
+        window=window,
+        up=uptime.up_ms / 1000,
+        suspended=stalled_ms / 1000,
+        lost=(uptime.down_ms - stalled_ms) / 1000,
+        unknown=(uptime.not_monitored_ms + uptime.maintenance_ms) / 1000,
+        outages_total=uptime.outage_count if uptime.is_known else len(listed),
+        outages=listed,
+        uptime=_to_uptime_json(uptime),
+    )
+
+
+def _to_outage_json(outage: Outage, since: int, now: int) -> OutageJson:
+    return OutageJson.from_object(
+        outage,
+        start=max(outage.started_at, since),
+        end=min(outage.end_as_of(now), now),
+        lost=outage.impact is Impact.UNAVAILABLE,
+        ended=not outage.is_ongoing and not outage.is_unwatched,
+    )
+
+
+def _to_uptime_json(uptime: Uptime) -> UptimeJson:
     figures = {
         "up": uptime.up_ms / 1000,
         "down": uptime.down_ms / 1000,
@@ -114,14 +153,4 @@ def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -
         "not_monitored": uptime.not_monitored_ms / 1000,
         "outage_count": uptime.outage_count,
     }
-    return WindowJson.from_object(
-        session,
-        window=window,
-        up=session.up_ms / 1000,
-        suspended=session.suspended_ms / 1000,
-        lost=session.lost_ms / 1000,
-        unknown=session.unknown_ms / 1000,
-        outages_total=len(session.interruptions) + session.unlisted_count,
-        outages=session.interruptions[:MAX_LISTED_OUTAGES],
-        uptime=UptimeJson.from_object(uptime, **(figures if uptime.is_known else dict.fromkeys(figures))),
-    )
+    return UptimeJson.from_object(uptime, **(figures if uptime.is_known else dict.fromkeys(figures)))

@@ -16,6 +16,9 @@ from zkdash.common.events import Cause, EventKind, Severity, State
 from zkdash.timeline.events import Event
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs/schemas/message.json").read_text())
+# Receivers must accept further fields, but zkdash sends none that the schema doesn't describe.
+for described in (SCHEMA, SCHEMA["properties"]["data"], SCHEMA["$defs"]["incident"], SCHEMA["$defs"]["cluster_status"]):
+    described["unevaluatedProperties"] = False
 VALIDATOR = Draft202012Validator(SCHEMA)
 NOW = 1_750_000_000_123
 EVENT = Event(

@@ -10,6 +10,7 @@ from typing import Any
 
 import aiohttp
 import pytest
+from jsonschema import ValidationError
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 from yarl import URL
@@ -305,9 +306,24 @@ def test_every_documented_response_is_tested() -> None:
     assert promised - elsewhere == {(path, status) for path, _, status in ASKED} - elsewhere
 
 
-def test_every_schema_is_used() -> None:
-    used = set(re.findall(r"#/components/schemas/(\w+)", str(api_document())))
-    assert used == set(SCHEMAS)
+def find_used_schemas(part: object) -> set[str]:
+    """Return the schemas that a part of the document refers to, directly or not."""
+    names = set(re.findall(r"#/components/schemas/(\w+)", str(part)))
+    return names.union(*(find_used_schemas(SCHEMAS[name]) for name in names))
+
+
+def test_every_schema_is_either_a_closed_request_or_an_open_response() -> None:
+    operations = [operation for item in api_document()["paths"].values() for operation in item.values()]
+    schemas = api_document()["components"]["schemas"]
+    closed = {name for name, schema in schemas.items() if schema.get("additionalProperties") is False}
+
+    assert find_used_schemas([operation.get("requestBody") for operation in operations]) == closed
+    assert find_used_schemas([operation["responses"] for operation in operations]) == schemas.keys() - closed
+
+
+def test_check_of_responses_fails_on_a_field_that_the_document_lacks() -> None:
+    with pytest.raises(ValidationError, match="'extra' was unexpected"):
+        check(SCHEMAS["Problem"]["properties"]["errors"], [{"field": "by", "detail": "Too long.", "extra": 1}])
 
 
 @pytest.mark.parametrize(("path", "address", "status"), ASKED, ids=[f"{address}" for _, address, _ in ASKED])

@@ -7,10 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from jsonschema import Draft202012Validator
 
 from tests.support.fakes.broken_store import lose_tables
-from tests.support.website.routes import api_document
+from tests.support.website.api import SCHEMAS, check
 from tests.support.website.site import READS, Site, running_site
 
 
@@ -151,6 +150,6 @@ async def test_unreadable_log_returns_503_with_reason_but_clusters_are_shown(own
     await lose_tables(own_site.platform.store)
     for path in ("/events", "/events/1", "/incidents", "/deliveries"):
         problem = await get(own_site, path, 503)
-        Draft202012Validator(api_document()["components"]["schemas"]["Problem"]).validate(problem)
+        check(SCHEMAS["Problem"], problem)
         assert "no such table" in problem["detail"], path
     assert len((await get(own_site, "/clusters"))["clusters"]) == 2

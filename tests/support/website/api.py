@@ -12,10 +12,15 @@ from tests.support.network.http import Answer
 from tests.support.website.routes import api_document
 from tests.support.website.site import Site
 
+SCHEMAS = {
+    name: schema | {"additionalProperties": False} for name, schema in api_document()["components"]["schemas"].items()
+}
+"""The document lets responses gain fields. These closed copies make a test fail on one that it doesn't describe."""
+
 
 def check(schema: dict[str, Any], value: object) -> None:
     """Fail unless the value matches the schema."""
-    whole = {**schema, "components": {"schemas": api_document()["components"]["schemas"]}}
+    whole = {**schema, "components": {"schemas": SCHEMAS}}
     Draft202012Validator(whole, format_checker=Draft202012Validator.FORMAT_CHECKER).validate(value)
 
 
@@ -45,6 +50,3 @@ async def fits_document(site: Site, url: str, status: int = 200) -> Any:
     path = next(path for path in paths if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", path), url.partition("?")[0]))
     check_answer(path, answer)
     return answer.json()
-
-
-SCHEMAS = api_document()["components"]["schemas"]

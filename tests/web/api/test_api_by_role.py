@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 from tests.support.deadlines import patience_s
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.api import SCHEMAS
 from tests.support.website.routes import api_document
 
 ROLES = ("viewer", "operator", "admin")
@@ -54,7 +55,8 @@ def operations() -> dict[str, Any]:
     """Return the operations that schemathesis finds in the document, by their labels."""
     import schemathesis
 
-    document = schemathesis.openapi.from_dict(api_document())
+    components = api_document()["components"] | {"schemas": SCHEMAS}
+    document = schemathesis.openapi.from_dict(api_document() | {"components": components})
     return {found.ok().label: found.ok() for found in document.get_all_operations()}
 
 

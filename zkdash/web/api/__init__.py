@@ -178,7 +178,6 @@ class Fields(dict[str, Any]):
             "description": description,
             "properties": {field: to_json_schema(hint) for field, hint in cls.types().items()},
             "required": [field for field in cls.types() if field not in cls._optional],
-            "additionalProperties": False,
         }
         return name
 
@@ -308,6 +307,7 @@ class Operation:
             operation["description"] = " ".join(details.split())
         if self.body:
             body_schema = to_json_schema(self.body)
+            _forbid_unknown_fields(body_schema)
             operation["requestBody"] = {
                 "required": bool(_resolve_reference(body_schema)["required"]),
                 "content": {JSON: {"schema": body_schema}},
@@ -382,6 +382,15 @@ def _describe_parameters(location: str, type_by_name: dict[str, Any]) -> list[Sc
             {"name": name, "in": location, "description": schema.pop("description"), "schema": schema, **style}
         )
     return parameters
+
+
+def _forbid_unknown_fields(schema: Schema) -> None:
+    """Close the objects of a request body. Those of responses stay open, because they may gain fields."""
+    resolved = _resolve_reference(schema)
+    if "properties" in resolved:
+        resolved["additionalProperties"] = False
+        for field_schema in resolved["properties"].values():
+            _forbid_unknown_fields(field_schema)
 
 
 def _resolve_reference(schema: Schema) -> Schema:

@@ -23,7 +23,7 @@ from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, visible_to
 
 
 class RecordKind(enum.StrEnum):
-    """`OutageKind` in the API, where all outages have been "downtime" since its release."""
+    """`OutageKind` in the API, where all outages are "downtime"."""
 
     DOWNTIME = "downtime"
     PLANNED = "planned"

@@ -17,7 +17,8 @@ from zkdash.apps.znode_rules import check_znodes, search_values, to_application
 from zkdash.common.worker import Unavailable
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
-from zkdash.znodes.masking import MARK_BYTES, list_applied_rules
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 

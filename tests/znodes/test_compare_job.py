@@ -15,7 +15,8 @@ from zkdash.features.znodes.crawls_api import summarize_comparison
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.compare import IgnoreRules
 from zkdash.znodes.jobs import Phase
-from zkdash.znodes.masking import MARK_BYTES, MaskedValue
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.walk import WalkedZnode
 
 SECRET = MaskedValue(b"password=" + MARK_BYTES, ["password"])

@@ -19,7 +19,8 @@ from tests.support.website.site import running_site
 from zkdash.common.events import State
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
-from zkdash.znodes.masking import MARK_BYTES, MaskedValue
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
 

@@ -111,6 +111,10 @@ def test_other_spellings_do_not_match_other_data(text: str, value: bytes) -> Non
     assert compile_data_finder(text, MatchMode.TEXT)(value) is None
 
 
+def test_text_in_another_charset_is_found_beside_a_masked_secret() -> None:
+    assert compile_data_finder("東京", MatchMode.TEXT)("••••••".encode() + "東京".encode("euc-jp")) == (18, 22)
+
+
 def test_case_counts_in_other_spellings_if_it_is_asked_to() -> None:
     find = compile_data_finder("Ab/é", MatchMode.TEXT, case_sensitive=True)
     assert find(rb"Ab\/\u00E9")

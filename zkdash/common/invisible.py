@@ -15,6 +15,7 @@ _INVISIBLE = (
 )
 INVISIBLE_CHARACTERS = re.compile(f"[{_INVISIBLE}]+")
 INVISIBLE_IN_NAMES = re.compile(f"[{_INVISIBLE}\t\n]+")
+SURROGATE = re.compile("[\ud800-\udfff]")
 SHORT_ESCAPES = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 
 
@@ -58,6 +59,11 @@ def split_name_at_invisible(name: str) -> tuple[Piece, ...]:
 def escape_invisible(name: str) -> str:
     """Return the name with invisible characters escaped, for titles and messages but not for links."""
     return "".join(piece.text for piece in split_name_at_invisible(name))
+
+
+def escape_surrogates(text: str) -> str:
+    r"""Return a text that can be encoded. Bytes that weren't decoded are written as on pages: `\xe9`."""
+    return SURROGATE.sub(lambda match: _escape_character(match[0]), text)
 
 
 def _escape_character(character: str) -> str:

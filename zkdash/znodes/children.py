@@ -197,7 +197,7 @@ def preview_value(value: bytes | None) -> str:
     max_bytes = 4 * MAX_PREVIEW_CHARS  # a character has up to four bytes
     try:
         # An incremental decoder accepts data that ends within a character.
-        text = codecs.getincrementaldecoder("utf-8")().decode(value[:max_bytes])
+        text = codecs.getincrementaldecoder("utf-8")().decode(value[:max_bytes], final=len(value) <= max_bytes)
     except UnicodeDecodeError:
         return ""
 

@@ -154,12 +154,16 @@ async def _has_sequential_child(cluster: ClusterReader, path: str) -> bool:
 
 
 class CompareJob(Job):
-    """A comparison. `records` has one for each difference, sorted by path."""
+    """A comparison. `records` has one for each difference, sorted by path. `charset` is for text that isn't UTF-8."""
 
-    def __init__(self, left: tuple[ClusterReader, str], right: tuple[ClusterReader, str], rules: IgnoreRules) -> None:
+    def __init__(
+        self, left: tuple[ClusterReader, str], right: tuple[ClusterReader, str], rules: IgnoreRules, charset: str = ""
+    ) -> None:
         super().__init__()
         self._subtrees = (left, right)
         self._rules = rules
+        self._charset = charset
+        self.needs_charset = False
         self._ignored_path_matchers = [
             compile_name_matcher(pattern, MatchMode.GLOB, case_sensitive=True) for pattern in rules.paths
         ]
@@ -302,6 +306,7 @@ class CompareJob(Job):
             difference = await self._diff_values(left.value, right.value)
             if difference is not None:
                 changes["data"] = {"kind": difference.kind, "lines": list(difference.lines), "note": difference.note}
+                self.needs_charset |= difference.needs_charset
 
         if self._rules.acl and left.acls is not None and right.acls is not None:
             is_same_acl = sorted(map(repr, left.acls)) == sorted(map(repr, right.acls))
@@ -323,7 +328,7 @@ class CompareJob(Job):
 
     async def _diff_values(self, left: bytes | None, right: bytes | None) -> Diff | None:
         try:
-            return await run_limited_async(compare_values, left, right, self._rules.fields)
+            return await run_limited_async(compare_values, left, right, self._rules.fields, self._charset)
         except Unavailable:
             return Diff("large", note="The line diff failed. Try comparing again.")
         except Failed:

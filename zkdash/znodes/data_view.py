@@ -30,7 +30,7 @@ from zkdash.znodes.formats import (
     UnpackedLayer,
 )
 from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, detect, render_body, unpack_layers
-from zkdash.znodes.formats.text import CHARSETS, depends_on_charset, is_plain
+from zkdash.znodes.formats.text import CHARSETS, NOT_UTF8, TEXT, depends_on_charset, is_plain, may_be_in_other_charset
 
 PAGE_CHARS = 256 * 1024
 PAGE_LINES = 2_000
@@ -386,6 +386,8 @@ class DataView:
     layers: tuple[UnpackedLayer, ...] = ()
     readings: tuple[Representation, ...] = ()
     has_charset: bool = False
+    needs_charset: bool = False
+    """Whether it's shown as text, or could be text, but isn't UTF-8."""
     view: str = ""
     note: str = ""
     facts: Facts | None = None
@@ -460,13 +462,15 @@ def _add_body(position: TextPosition, data_view: DataView, content: Body) -> Dat
 def _decode_view(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
     """Return the data in a view, still without a page of it."""
     detected = detect(data, charset)
+    content = detected.content
     chosen_view = _choose_view(detected, view)
     data_view = DataView(
         kind=detected.description,
         size=len(data),
         layers=detected.layers,
         readings=detected.readings,
-        has_charset=depends_on_charset(detected.content.data),
+        has_charset=depends_on_charset(content.data),
+        needs_charset=may_be_in_other_charset(content) or (content.charset == NOT_UTF8 and chosen_view == TEXT.view),
         view=chosen_view,
         note=detected.note,
     )

@@ -16,6 +16,7 @@ import re2
 from zkdash.common.globs import glob_to_regex
 from zkdash.common.regex_slips import looks_like_regex
 from zkdash.znodes.formats.text import CHARSETS, is_plain
+from zkdash.znodes.mark import MARK_BYTES
 
 MAX_PATTERN_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
@@ -121,7 +122,8 @@ def _compile_charset_filter(text: str, *, case_sensitive: bool) -> Callable[[byt
 
 
 def _find_in_other_charsets(search_text: Callable[[str], Any], value: bytes) -> tuple[int, int] | None:
-    """Return the first match in a charset in which the whole value is text. Guessing the charset would be too slow."""
+    """Return the first match in a charset in which the whole value is text."""
+    value = value.replace(MARK_BYTES, b" " * len(MARK_BYTES))  # the mark is in UTF-8, whatever surrounds it
     for codec, _description in CHARSETS.values():
         with contextlib.suppress(UnicodeError):
             decoded = value.decode(codec)

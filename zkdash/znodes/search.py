@@ -15,7 +15,8 @@ from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
 from zkdash.znodes.jobs import ClusterCrawl, CompressedCandidate, CrawlJob, ResultFile
-from zkdash.znodes.masking import MARK_BYTES, MaskedValue
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import decoded_url, hex_id

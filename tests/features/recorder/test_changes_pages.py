@@ -26,7 +26,7 @@ from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import Change, KnownZnode, Operation
 from zkdash.features.recorder.pages import RECORDER, ChangesQuery, read_changes
 from zkdash.web.core.visibility import Visible
-from zkdash.znodes.masking.fields import MARK
+from zkdash.znodes.mark import MARK
 
 
 @pytest.fixture

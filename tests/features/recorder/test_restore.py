@@ -15,7 +15,7 @@ from zkdash.features.recorder.restore import (
     to_exported_znodes,
 )
 from zkdash.znodes.export import ExportOptions, export_known
-from zkdash.znodes.masking import MARK_BYTES
+from zkdash.znodes.mark import MARK_BYTES
 
 
 def change(id: int, path: str, value: bytes | None = b"old", **more: object) -> Change:

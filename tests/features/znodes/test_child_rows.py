@@ -74,6 +74,7 @@ def test_long_data_ends_with_an_ellipsis_and_long_texts_are_shown_in_full_when_h
     assert start.startswith('{ "hosts": "zk1.example, ')
     assert (len(start), start[-1], preview_value(b"x" * 60)) == (60, "…", "x" * 60)
     assert preview_value(b"{" + b" " * 300 + b"}") == "{…"
+    assert preview_value(b"caf\xe9") == ""
     name = "configuration-of-the-<checkout>"
     drawn = str(render_child_rows("/z", [name], {name: replace(summarise_znode(name, STAT), preview=start)}))
     assert f'data-whole="{escape(name)}">{escape(name)}</a>' in drawn

@@ -84,7 +84,9 @@ def test_whole_format_view_is_available_as_plain_text(zkdash: ZkDashProcess) -> 
 
 
 def test_a_charset_can_be_chosen_and_is_remembered_for_the_subtree(zkdash: ZkDashProcess) -> None:
-    assert 'name="charset"' in page(zkdash, "/readings/chinese/a").text
+    unread = page(zkdash, "/readings/chinese/a").text
+    assert ("This data isn't UTF-8." in unread, unread.count('name="charset"')) == (True, 1)
+    assert page(zkdash, "/readings/chinese/a", query="?text=1&view=text").text == r"\xc5\xe4\xd6\xc3"
     assert 'name="charset"' not in page(zkdash, "/readings/chinese/json").text  # all charsets show the same text
     chosen = page(zkdash, "/readings/chinese/a", query="?charset=gb18030")
     assert value(chosen) == "配置"
@@ -99,6 +101,14 @@ def test_a_charset_can_be_chosen_and_is_remembered_for_the_subtree(zkdash: ZkDas
     assert value(page(zkdash, "/readings/chinese/b", cookie=f"{cookie}; zkdash-charset=koi8-r")) == "密钥无"
     assert value(page(zkdash, "/readings/chinese/b", query="?charset=koi8-r", cookie=cookie)) != "密钥无"
     assert page(zkdash, "/readings/chinese/b", 400, query="?charset=cp037").status == 400
+
+
+def test_comparison_offers_the_charsets_for_text_that_is_not_utf8(zkdash: ZkDashProcess) -> None:
+    sides = "left=up:/readings/chinese/a&right=up:/readings/chinese/b"
+    assert "-配置" in zkdash.get(f"/api/v1/compare?{sides}&charset=gb18030").text
+    assert "-配置" not in zkdash.get(f"/api/v1/compare?{sides}").text
+    assert "Some data isn't UTF-8." in zkdash.get(f"/compare?{sides}").text
+    assert zkdash.get(f"/api/v1/compare?{sides}&charset=cp037").status == 400
 
 
 def test_value_over_a_limit_keeps_its_size_and_names_the_limit(zkdash):

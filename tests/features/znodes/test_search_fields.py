@@ -22,7 +22,8 @@ from zkdash.features.znodes.crawls_api import summarize_search
 from zkdash.features.znodes.search import SearchQuery
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes import jobs, search
-from zkdash.znodes.masking import MARK_BYTES, MaskedValue
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, Matcher, Search, SearchJob, build_excerpt, parse_search
 from zkdash.zookeeper.crawl import Batch

@@ -6,7 +6,8 @@ import pytest
 
 from zkdash.common.worker import Failed
 from zkdash.config import MaskingConfig
-from zkdash.znodes.masking import MARK_BYTES, list_applied_rules, mask
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import list_applied_rules, mask
 from zkdash.znodes.masking.cache import MaskedValues
 from zkdash.znodes.masking.rules import compile_rules
 

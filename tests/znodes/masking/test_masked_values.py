@@ -19,7 +19,8 @@ from zkdash.config.masking import MaskingConfig
 from zkdash.features.recorder.changes import Change, ChangeWithData, Operation
 from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.znodes.data_view import UNAVAILABLE_NOTE, TextPosition, build_data_view_async
-from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, list_applied_rules, mask
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import NOT_CHECKED, list_applied_rules, mask
 from zkdash.znodes.masking.cache import MIN_CACHED_BYTES, THREADS, MaskedValues, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.zookeeper.observer import WriteKind, ZnodeWrite

@@ -31,7 +31,7 @@ from zkdash.znodes import data_view
 from zkdash.znodes.commands import ShellCommand
 from zkdash.znodes.diff import Difference, compare_texts
 from zkdash.znodes.holders import ServersReport
-from zkdash.znodes.masking.fields import MARK
+from zkdash.znodes.mark import MARK_BYTES
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
@@ -44,7 +44,6 @@ PAGE_SIZE = 50
 MAX_CLIENT_CHARS = 200
 SAME_GAP_TOLERANCE_MS = 5_000
 """Gaps are shown as one if their starts and their ends differ by less than this."""
-MASK_BYTES = MARK.encode()
 ADDRESS_PREFIX = re.compile(
     r"\d{1,3}(\.\d{0,3}){0,3}(:\d*)?|\[?[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*(%[\w.-]*)?(\](:\d*)?)?", re.ASCII
 )
@@ -355,7 +354,7 @@ def may_be_masked(change: Change) -> bool:
 
 
 def _has_masked_parts(value: bytes | None) -> bool:
-    return value is not None and MASK_BYTES in value
+    return value is not None and MARK_BYTES in value
 
 
 def add_difference_or_note(row: ChangeRow) -> ChangeRow:

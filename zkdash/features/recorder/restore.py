@@ -18,8 +18,8 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.storable import is_shortened
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.znodes.commands import ShellCommand, build_kazoo_command, build_zkcli_command, keep_if_safe_to_paste
+from zkdash.znodes.mark import MARK_BYTES
 from zkdash.znodes.masking import MaskedValue
-from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.walk import WalkedZnode
 from zkdash.zookeeper import paths
 
@@ -33,7 +33,6 @@ CHOOSE_ACL = "Choose the ACL of the restored znodes"
 SHORTENED_PATH = "its path is too long for the database, so only the beginning was recorded"
 MAX_NAMED_ZNODES = 5
 """The maximum number of znodes named in a sentence."""
-MASK_BYTES = MARK.encode()
 EMPTY_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters that a terminal takes for keystrokes if a script is pasted. Tabs and lines are safe in quotes."""
@@ -113,7 +112,7 @@ class ZnodeDifference:
             return "its data is unknown"
         if self.past.is_value_truncated:
             return f"its recorded data is truncated (full size: {self.past.size:,} bytes)"
-        if MASK_BYTES in (self.past.value or b""):
+        if MARK_BYTES in (self.past.value or b""):
             return "parts of its data are masked"
         return ""
 
@@ -138,9 +137,9 @@ def to_exported_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
 
 def _label_masked_parts(value: bytes | None) -> bytes | None:
     """Return a stored value like one that was just masked. The store keeps the masks, but not their rules."""
-    if value is None or MASK_BYTES not in value:
+    if value is None or MARK_BYTES not in value:
         return value
-    return MaskedValue(value, ["masked when it was recorded"] * value.count(MASK_BYTES))
+    return MaskedValue(value, ["masked when it was recorded"] * value.count(MARK_BYTES))
 
 
 def describe_unrecorded_children(parents: Sequence[str]) -> str:

@@ -17,6 +17,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import VisibleClusters, visible_to
 from zkdash.znodes.compare import CompareJob, IgnoreRules
+from zkdash.znodes.formats.text import CHARSETS
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
@@ -58,14 +59,15 @@ class CompareQuery:
     right: Subtree
     rules: IgnoreRules
     page: int = 1
+    charset: str = ""
 
     @property
     def key(self) -> Hashable:
         sides = ((cluster.key, path) for cluster, path in (self.left, self.right))
-        return ("compare", *sides, self.rules)
+        return ("compare", *sides, self.rules, self.charset)
 
     def create_job(self) -> CompareJob:
-        return CompareJob(self.left, self.right, self.rules)
+        return CompareJob(self.left, self.right, self.rules, self.charset)
 
     def parameters(self, **changes: Any) -> dict[str, object]:
         """Return the query parameters with `changes` applied."""
@@ -76,6 +78,7 @@ class CompareQuery:
             "fields": list(self.rules.fields),
             "acl": None if self.rules.acl else "0",
             "ephemerals": None if self.rules.ephemerals else "0",
+            "charset": self.charset,
             "page": self.page if self.page > 1 else None,
         }
         return fields | changes
@@ -116,7 +119,9 @@ class CompareQuery:
 
     def render_elements(self, job: CompareJob) -> Mapping[str, Markup]:
         rows, paging_context = read_result_page(job.records, self.page, PAGE_SIZE)
-        results = fragment("znodes/_compare_results.html", query=self, job=job, rows=rows, **paging_context)
+        results = fragment(
+            "znodes/_compare_results.html", query=self, job=job, rows=rows, charsets=CHARSETS, **paging_context
+        )
         return {
             "run": fragment("znodes/_compare_run.html", query=self, job=job, total=paging_context["total"]),
             "found": results,
@@ -138,6 +143,9 @@ def parse_fields(fields: ValuesByField, clusters: VisibleClusters) -> tuple[Comp
     for name in ("acl", "ephemerals"):
         if _get_last_value(fields, name, "1") not in ("0", "1"):
             problem_by_field[name] = f"{name} must be 0 or 1."
+    charset = _get_last_value(fields, "charset")
+    if charset and charset not in CHARSETS:
+        problem_by_field["charset"] = f"charset must be one of {', '.join(CHARSETS)}."
     if problem_by_field or left is None or right is None:
         return None, problem_by_field
 
@@ -148,7 +156,7 @@ def parse_fields(fields: ValuesByField, clusters: VisibleClusters) -> tuple[Comp
         ephemerals=_get_last_value(fields, "ephemerals", "1") == "1",
     )
     page = parse_page_number(_get_last_value(fields, "page"))
-    return CompareQuery(left=left, right=right, rules=rules, page=page), problem_by_field
+    return CompareQuery(left=left, right=right, rules=rules, page=page, charset=charset), problem_by_field
 
 
 def _parse_side(
@@ -235,9 +243,12 @@ def parse_request(request: web.Request) -> CompareQuery | None:
 
 
 async def show_comparison(request: web.Request) -> web.StreamResponse:
-    """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&page=&run= (see run_page_crawl)"""
+    """GET /compare?left=prod:/a&right=staging:/a&ignore=&fields=&acl=&ephemerals=&charset=&page=&run=
+
+    See run_page_crawl.
+    """
     clusters = visible_to(request).clusters
-    fields = Query(request, (*FORM_FIELDS, *CLUSTER_FIELD_BY_SIDE.values(), "page", "run")).fields()
+    fields = Query(request, (*FORM_FIELDS, *CLUSTER_FIELD_BY_SIDE.values(), "charset", "page", "run")).fields()
     label_by_cluster = _list_clusters(fields, clusters)
 
     sides = read_typed_sides(fields, list(label_by_cluster))

@@ -295,6 +295,7 @@ class CompareParameters(Fields):
     fields: Fields to ignore in JSON data: a name, or a path from the top such as a.b.
     acl: 0: ignore ACLs.
     ephemerals: 0: ignore ephemeral znodes.
+    charset: The charset of text that isn't UTF-8, such as gb18030.
     """
 
     ignore: list[str]

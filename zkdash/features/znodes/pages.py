@@ -16,7 +16,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
-from zkdash.common.invisible import escape_invisible
+from zkdash.common.invisible import escape_invisible, escape_surrogates
 from zkdash.common.moments import MomentName, is_moment
 from zkdash.features.znodes.view import (
     MAX_FILTER_CHARS,
@@ -316,7 +316,7 @@ async def send_as_text(cluster: ClusterReader, path: str, query: ZnodeQuery) -> 
     if value is None:
         raise web.HTTPNotFound(text="This znode has no data.")
     text = await asyncio.to_thread(data_view.to_text, value, query.view, query.codec)
-    body = text.encode(errors="replace")
+    body = escape_surrogates(text).encode()
     return web.Response(
         body=body, content_type="text/plain", charset="utf-8", headers={"X-Content-Type-Options": "nosniff"}
     )

@@ -25,7 +25,8 @@ from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes import data_view, stat
 from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.data_view import Charset, TextPosition, View
-from zkdash.znodes.masking import MARK_BYTES, list_applied_rules
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.quotas import read_quotas
 from zkdash.znodes.reader import ClusterReader

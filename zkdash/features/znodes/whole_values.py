@@ -21,7 +21,7 @@ def decode_whole_values(summaries: Mapping[str, ZnodeSummary]) -> dict[str, str]
         shown = value[: min(MAX_VALUE_BYTES, remaining_bytes // (len(value_by_name) - index))]
         remaining_bytes -= len(shown)
 
-        text_by_name[name] = shown.decode(errors="replace")
+        text_by_name[name] = shown.decode(errors="backslashreplace")
         if len(shown) < len(value):
             text_by_name[name] += f"\n… (the first {len(shown):,} of {len(value):,} bytes)"
     return text_by_name

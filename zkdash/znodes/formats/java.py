@@ -291,8 +291,8 @@ class JavaReader:
         return self._read_utf(size=self._read_number(UNSIGNED_SHORT))
 
     def _read_utf(self, size: int) -> str:
-        """Return text in modified UTF-8, shortened if it's long; invalid characters are replaced."""
-        text = self._read_bytes(size)[: MAX_BYTES_PER_CHAR * LIMITS.value_chars].decode("utf-8", "replace")
+        """Return text in modified UTF-8, shortened if it's long; invalid bytes are escaped."""
+        text = self._read_bytes(size)[: MAX_BYTES_PER_CHAR * LIMITS.value_chars].decode("utf-8", "backslashreplace")
         return text[: LIMITS.value_chars] + ("…" if len(text) > LIMITS.value_chars else "")
 
     def _read_primitive(self, code: str) -> str:

@@ -15,7 +15,8 @@ from typing import TypeVar
 from cachetools import LRUCache
 
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
-from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, TOO_MANY_CANDIDATES, MaskedValue, mask, mask_within_budget
+from zkdash.znodes.mark import MARK_BYTES
+from zkdash.znodes.masking import NOT_CHECKED, TOO_MANY_CANDIDATES, MaskedValue, mask, mask_within_budget
 from zkdash.znodes.masking.fields import TooMuchWork, WorkBudget
 from zkdash.znodes.masking.rules import MaskingRules
 

@@ -10,6 +10,7 @@ from functools import lru_cache
 
 import re2
 
+from zkdash.znodes.mark import MARK
 from zkdash.znodes.masking.shapes import SECRETS, is_random
 
 CAMEL_CASE_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
@@ -232,10 +233,6 @@ def spell_for_binary_search(pattern: str) -> Iterator[str]:
 
 def _to_snake_case(name: str) -> str:
     return SEPARATORS.sub("_", CAMEL_CASE_BOUNDARY.sub("_", name)).strip("_").lower()
-
-
-MARK = "••••••"
-"""Replaces every secret. It's always the same, so that it doesn't reveal a secret's length."""
 
 
 @dataclass(frozen=True, slots=True)

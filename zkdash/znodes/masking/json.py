@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from typing import NamedTuple
 
+from zkdash.common.invisible import escape_surrogates
+from zkdash.znodes.mark import MARK
 from zkdash.znodes.masking.commands import find_passwords_in_commands
 from zkdash.znodes.masking.fields import (
-    MARK,
     FieldRule,
     MaskedText,
     Redaction,
@@ -26,6 +27,8 @@ from zkdash.znodes.masking.shapes import PRIVATE_JWK
 
 JSON_TOKEN = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"(\s*+:)?|[{}\[\]]|[^\s{}\[\],:"]++')
 MARK_AS_JSON = json.dumps(MARK, ensure_ascii=False)
+HALF_CHARACTER = re.compile("[\ud800-\udc7f\udd00-\udfff]")
+"""The surrogates that stand for no byte. JSON can only have them as escapes."""
 BARE_NAME = re.compile(r"[\w.$/@-]+")
 PRIVATE_KEY = FieldRule("private key")
 FLAT_ARRAY = re.compile(r"""\[[^\[\]{}]*+\]""")
@@ -241,7 +244,8 @@ def _redact_within_string(start: int, end: int, value: str, mask_text: MaskText)
         return
 
     first_rule, *other_rules = masked.rules
-    yield Redaction(start, end, first_rule, json.dumps(masked.text, ensure_ascii=False))
+    literal = HALF_CHARACTER.sub(lambda half: escape_surrogates(half[0]), json.dumps(masked.text, ensure_ascii=False))
+    yield Redaction(start, end, first_rule, literal)
     for rule in other_rules:
         yield Redaction(end, end, rule, replacement="")  # it only names the rule
 

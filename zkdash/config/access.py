@@ -203,8 +203,7 @@ class User:
 def _parse_sign_in(text: str) -> str:
     if text.lower() in ("ldap", "ad", "saml"):
         raise ValueError(
-            "write oidc, and put a provider such as Keycloak in between; "
-            "see /help/sign-in#ldap-and-active-directory"
+            "write oidc, and put a provider such as Keycloak in between; see /help/sign-in#ldap-and-active-directory"
         )
     return values.one_of("none", "basic", "proxy", "oidc")(text)
 

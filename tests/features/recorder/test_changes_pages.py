@@ -53,6 +53,18 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     assert "is not a time like" in await site.text("/clusters/prod/changes?from=yesterday", 400)
 
 
+async def test_charset_can_be_chosen_for_the_values_that_are_not_utf8(site):
+    await record(site, change("/a", Operation.CREATE, "city=Zürich".encode(), NOW - 1))
+    assert 'name="charset"' not in await site.text("/clusters/prod/changes")
+
+    await record(site, change("/b", Operation.CREATE, "city=北京".encode("gbk")))
+    assert "Some data isn't UTF-8." in await site.text("/clusters/prod/changes")
+    text = await site.text("/clusters/prod/changes?charset=gb18030")
+    assert "city=北京</ins>" in text
+    assert "city=Zürich</ins>" in text
+    assert "charset must be one of" in await site.text("/clusters/prod/changes?charset=ebcdic", 400)
+
+
 async def test_shared_changes_name_a_client_only_if_they_are_filtered_by_it(site: Site) -> None:
     await record(site, change("/changed", Operation.CREATE, b""))
     html_by_client = {}

@@ -30,12 +30,13 @@ from zkdash.web.core.visibility import get_permissions_key, require_cluster
 from zkdash.znodes import data_view
 from zkdash.znodes.commands import ShellCommand
 from zkdash.znodes.diff import Difference, compare_texts
+from zkdash.znodes.formats.text import CHARSETS, decode, may_be_in_other_charset
 from zkdash.znodes.holders import ServersReport
 from zkdash.znodes.mark import MARK_BYTES
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
-FIELDS = ("path", "only", "client", "operation", "range", "from", "to", "before")
+FIELDS = ("path", "only", "client", "operation", "range", "from", "to", "before", "charset")
 FILTERABLE_OPERATIONS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL)
 """The operations that the list can be filtered by."""
 OPERATION_WORDS = dict(zip(FILTERABLE_OPERATIONS, ("Created", "Changed", "Deleted", "ACL"), strict=True))
@@ -65,6 +66,7 @@ class ChangesQuery:
     operations: tuple[Operation, ...] = ()
     period: OptionalRange = field(default_factory=OptionalRange)
     before_id: int | None = None
+    charset: str = ""
 
     @property
     def session(self) -> int | None:
@@ -86,11 +88,13 @@ class ChangesQuery:
             "operation": [str(operation) for operation in query.operations],
             **query.period.parameters(),
             "before": query.before_id,
+            "charset": query.charset,
         }
 
     def api_parameters(self) -> Mapping[str, object]:
-        """Return the parameters for the API, which has no preset ranges."""
-        return self.parameters(period=OptionalRange(start=self.period.since(now_ms()), end=self.period.end))
+        """Return the parameters for the API, which has no preset ranges and no charset."""
+        period = OptionalRange(start=self.period.since(now_ms()), end=self.period.end)
+        return self.parameters(period=period, charset="")
 
     def url(self, **overrides: Any) -> str:
         """Return the URL of the page with `overrides` applied to its query."""
@@ -107,6 +111,9 @@ def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[Changes
     period = parse_optional_range(query, problem_by_field)
     if period.start is not None and period.end is not None and period.end <= period.start:
         problem_by_field["to"] = "The end must be after the start."
+    charset = query.get("charset", "")
+    if charset and charset not in CHARSETS:
+        problem_by_field["charset"] = f"charset must be one of {', '.join(CHARSETS)}."
 
     filters = ChangesQuery(
         cluster=cluster,
@@ -116,6 +123,7 @@ def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[Changes
         operations=operations,
         period=period,
         before_id=parse_event_id(query.get("before", ""), "before", problem_by_field),
+        charset=charset if charset in CHARSETS else "",
     )
     return filters, problem_by_field
 
@@ -159,6 +167,12 @@ class ChangeRow:
     difference: Difference | None = None
     note: str = ""
     commands: Sequence[ShellCommand] = ()
+    charset: str = ""
+    """The reader's choice for values that aren't UTF-8."""
+
+    @property
+    def needs_charset(self) -> bool:
+        return any(_needs_charset(each.value) for each in (self.change, self.previous) if each)
 
     @property
     def can_restore(self) -> bool:
@@ -219,7 +233,7 @@ async def read_changes(
         previous = previous_by_id.get(change.id)
         if previous is not None:
             previous = await _redact(cluster, previous, may_see_clients)
-        rows.append(ChangeRow(redacted, previous))
+        rows.append(ChangeRow(redacted, previous, charset=query.charset))
 
     period = _find_listed_period(query, changes, has_more)
     gaps = await recorder.find_gaps(cluster.name, period.since, period.until + 1)  # including its last millisecond
@@ -388,9 +402,7 @@ def _add_difference(
     row: ChangeRow, *, old_value: bytes | None, new_value: bytes | None, displayed_change: Change
 ) -> ChangeRow:
     """Add the changed lines."""
-    old_text = data_view.to_text(old_value, view=None) if old_value else ""
-    new_text = data_view.to_text(new_value, view=None) if new_value else ""
-    text_difference = compare_texts(old_text, new_text)
+    text_difference = compare_texts(_to_text(old_value, row.charset), _to_text(new_value, row.charset))
     has_changed_lines = any(line.sign != " " for line in text_difference.lines)
     if has_changed_lines:
         note = "The recorded value is truncated." if displayed_change.is_value_truncated else ""
@@ -403,6 +415,16 @@ def _add_difference(
     else:
         note = "The same data was written again."
     return replace(row, difference=replace(text_difference, lines=()), note=note)
+
+
+def _needs_charset(value: bytes | None) -> bool:
+    return value is not None and may_be_in_other_charset(decode(value))
+
+
+def _to_text(value: bytes | None, charset: str) -> str:
+    if not value:
+        return ""
+    return data_view.to_text(value, view=None, charset=charset if _needs_charset(value) else "")
 
 
 class RenderedList(NamedTuple):
@@ -426,7 +448,7 @@ async def _read_and_render_list(request: web.Request, cluster: ClusterReader, qu
     """Render the list. Raises StoreUnavailable."""
     recorder = request.app[RECORDER]
     change_list = await read_changes(recorder, cluster, query)
-    is_unfiltered = query == ChangesQuery(cluster.name)
+    is_unfiltered = query == ChangesQuery(cluster.name, charset=query.charset)
     writers = await recorder.find_top_writers(cluster.name) if is_unfiltered and change_list.may_see_clients else []
     may_save = get_permissions_key(request).may_save
     html = await asyncio.to_thread(_render_list, change_list, writers, cluster, query, request.app, may_save=may_save)
@@ -463,6 +485,8 @@ def _render_list(
         query=query,
         items=items,
         change_list=change_list,
+        charsets=CHARSETS,
+        needs_charset=any(row.needs_charset for row in change_list.changes),
         could_be_observer=has_several_servers and cluster.config.observer is None,
         recorded_roots=recorded_roots,
         is_off=_is_recording_off(change_list, cluster, query),
@@ -507,7 +531,7 @@ def find_client_names(
 
 
 async def show_changes(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
+    """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before=&charset="""
     check_for_unknown_parameters(request, allowed=FIELDS)
     cluster = require_cluster(request)
     query, problems = parse_changes_query(cluster.name, request.query)

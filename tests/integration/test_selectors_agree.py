@@ -198,7 +198,8 @@ def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, se
     dash, name, expected = root.dash, f"s{number}", TABLE[selector]
     form = {"rules": "fsync", "reason": "r", "public_message": f"form {name}"}
     form |= to_time_fields(Schedule(None, None, ""), now_ms())
-    assert root.submit("/alerts/maintenance", clusters=selector, **form).status == 303
+    planned = root.submit("/alerts/maintenance", clusters=selector, **form)
+    assert (planned.status, "No cluster matches" in planned.text) == ((303, False) if expected else (400, True))
     items = selector.split(", ")  # as somebody would fill a JSON list
     assert root.silence(items, maintenance=True, public_message=f"api {name}").status == 201
     dash.wait_for(lambda: list_in_maintenance(root, f"api {name}") >= expected, 0, "the silences")

@@ -55,6 +55,9 @@ RESENT = replace(RAN, retry_not_before=None)
         (RAN, OVER_AND_UNHEARD, ON_BOTH, Run.NEVER),
         (RAN, OVER_AND_UNHEARD, ON_LOST, Run.NOW),
         (REFUSED, OVER, ON_BOTH, Run.NOW),
+        (REFUSED, OVER, ON_LOST, Run.NEVER),
+        (REFUSED, OVER_AND_UNHEARD, ON_LOST, Run.NOW),
+        (NEW, OVER, ON_LOST, Run.NOW),
         (NEW, OVER, ON_BOTH, Run.NOW),
         (RAN, ACKNOWLEDGED, ON_LOST, Run.LATER),
         (REFUSED, ACKNOWLEDGED, ON_LOST, Run.NOW),
@@ -144,10 +147,23 @@ async def test_killed_script_waits_a_minute_and_is_spared_after_the_outage(store
 
 
 @ONE_ENGINE
-@pytest.mark.parametrize(("result", "chat_status"), [(DOES_NOTHING, 200), (FAILS, 500)])
-async def test_alert_that_may_have_reached_nobody_arrives_late_and_marked(store, result, chat_status):
+async def test_script_that_did_nothing_is_spared_once_the_outage_is_over_and_known(store):
+    script = Script(DOES_NOTHING)
+    async with alerting(store, Clock(), script.route(), Inbox().route()) as services:
+        await services.observe(lost("a"))
+        await services.observe(connected("a"))
+        await wait(services, 10)
+        assert (await find_delivery(services)).is_spared_hook
+        assert services.alerts.list_failing_routes() == []
+
+    assert script.runs == ["firing"]
+
+
+@ONE_ENGINE
+@pytest.mark.parametrize("result", [DOES_NOTHING, FAILS])
+async def test_alert_that_may_have_reached_nobody_arrives_late_and_marked(store, result):
     script = Script(result)
-    async with alerting(store, Clock(), script.route(), Inbox(status=chat_status).route()) as services:
+    async with alerting(store, Clock(), script.route(), Inbox(status=500).route()) as services:
         await services.observe(lost("a"))
         await services.observe(connected("a"))
         script.results.append(ACCEPTS)
@@ -309,7 +325,7 @@ async def test_new_outage_goes_before_the_retry_of_an_earlier_one(store):
 
 
 @ONE_ENGINE
-async def test_retried_recovery_is_no_all_clear_during_a_silenced_outage(store):
+async def test_retried_recovery_waits_for_the_end_of_an_outage_that_the_script_does_not_get(store):
     script = Script(ACCEPTS)
     async with alerting(store, Clock(), script.route(ON_BOTH)) as services:
         await services.observe(lost("a"))
@@ -318,9 +334,14 @@ async def test_retried_recovery_is_no_all_clear_during_a_silenced_outage(store):
         ends_at = services.clock.at + 60_000
         await services.alerts.actions.add_silence(SilenceDraft(Matchers(("a",)), "repair", "Ann", ends_at=ends_at))
         await services.observe(lost("a"))
-        await services.wait(2)
+        await wait(services, 20)
+        assert script.runs == ["firing", "resolved"]
 
-    assert [title.partition(":")[0] for title in script.titles] == ["Critical", "Resolved", "Recurred"]
+        script.results.append(ACCEPTS)
+        await services.observe(connected("a"))
+        await wait(services, 10)
+
+    assert [title.partition(":")[0] for title in script.titles] == ["Critical", "Resolved", "Resolved"]
 
 
 @ONE_ENGINE

@@ -86,10 +86,10 @@ async def test_upgrade_adds_and_loses_no_message_and_leaves_nothing_open(store_o
 
     async with alerting(store_of_1_5, Clock(T0 + 1000 * UPGRADE_AT_S), *routes.values()) as services:
         await services.wait(10)
-        assert take_kinds(routes) == {}
+        assert take_kinds(routes) == {"relapsed-hook": ["firing"]}  # it gets every relapse
 
         await services.wait(15)
-        assert take_kinds(routes) == {f"relapsed-{receiver}": ["firing"] for receiver in OPTIONS_BY_RECEIVER}
+        assert take_kinds(routes) == {f"relapsed-{name}": ["firing"] for name in OPTIONS_BY_RECEIVER.keys() - {"hook"}}
 
         await services.observe(connected("out"), connected("relapsed"), connected("replaced"))
         await services.wait(1000)

@@ -30,8 +30,8 @@ RESULT_BY_HOOK = {
 }
 
 
-def create_routes():
-    hooks = {name: Inbox().route(name, on=frozenset({"LOST"})) for name in RESULT_BY_HOOK}
+def create_routes(on=("LOST",)):
+    hooks = {name: Inbox().route(name, on=frozenset(on)) for name in RESULT_BY_HOOK}
     return {"chat": Inbox().route("chat"), **hooks}
 
 
@@ -62,7 +62,7 @@ async def store_of_1_6(tmp_path):
     ("outage_lasts", "retried"), [(True, list(RESULT_BY_HOOK)), (False, ["did-nothing", "refused", "unanswered"])]
 )
 async def test_upgrade_loses_no_retry_and_only_spares_hooks_that_ran(store_of_1_6, outage_lasts, retried):
-    routes = create_routes()
+    routes = create_routes(on=("LOST", "RECOVERED"))
     async with alerting(store_of_1_6, Clock(T0 + 30_000), *routes.values()) as services:
         await services.wait(10 if outage_lasts else 1)
         await services.observe(connected("a"))
@@ -70,7 +70,10 @@ async def test_upgrade_loses_no_retry_and_only_spares_hooks_that_ran(store_of_1_
         await services.wait(600)
 
     kinds = {name: [each["data"]["kind"] for each in route.settings.messages] for name, route in routes.items()}
-    assert kinds == {"chat": ["resolved"], **{name: ["firing"] * (name in retried) for name in RESULT_BY_HOOK}}
+    assert kinds == {
+        "chat": ["resolved"],
+        **{name: ["firing"] * (name in retried) + ["resolved"] for name in RESULT_BY_HOOK},
+    }
 
 
 if __name__ == "__main__":

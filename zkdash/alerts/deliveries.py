@@ -17,6 +17,7 @@ from zkdash.store.deliveries import (
     OUTAGE_NOTICE_ID_PREFIX,
     SAVED_NOTICE_ID_PREFIX,
 )
+from zkdash.store.periods import FOREVER
 from zkdash.store.rows import Row, from_row, to_row
 
 
@@ -66,7 +67,7 @@ class Delivery:
     `incident_id` and `event_id` belong to the first incident in the message, None for a test; `cluster` is empty if
     there are several. `last_status` is the status of the last response, None without one; `last_error` says why
     the last attempt failed. `may_have_run`: a hook may have acted on it, although it hasn't accepted it.
-    `retry_not_before` is None until the first attempt, and after somebody has resent it.
+    `retry_not_before` is None until the first attempt, and after somebody has resent it; FOREVER for a spared hook.
     """
 
     id: str
@@ -111,8 +112,8 @@ class Delivery:
 
     @property
     def is_spared_hook(self) -> bool:
-        """Whether it isn't retried, although its hook may have acted on it."""
-        return self.state is DeliveryState.DROPPED and self.may_have_run
+        """Whether its hook has failed at it, and isn't run again."""
+        return self.state is DeliveryState.DROPPED and (self.may_have_run or self.retry_not_before == FOREVER)
 
     def to_closing(self) -> Delivery:
         """Return the part of it that resolves the threads which its incidents have left. That is never stored."""
@@ -282,7 +283,7 @@ class Notification:
     nothing was sent; `muted` is what holds it back (held, inhibited, silenced, maintenance, off-hours, damped).
     `group_id` is the delivery that first included the incident. `thread` identifies the problem at a pager, and only
     changes there if it gets worse. `severity` and `acknowledged_at` are those that the receiver last got, and `level`
-    is the lowest since then.
+    is the lowest since then. `resolved_told_at` is set while its last message says that the incident has ended.
     """
 
     id: int

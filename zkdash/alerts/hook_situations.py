@@ -4,15 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from zkdash.alerts.deliveries import Delivery, DeliveryState, name_problems
-from zkdash.alerts.hook_retries import Situation
+from zkdash.alerts.deliveries import (
+    Delivery,
+    DeliveryKind,
+    DeliveryState,
+    NotificationState,
+    list_clusters,
+    name_problems,
+    parse_incidents,
+)
+from zkdash.alerts.hook_retries import Recurrence, Situation
 from zkdash.alerts.incidents import ClusterLookup, Incident, list_equivalent_rules
 from zkdash.alerts.muting import MAINTENANCE, SILENCED
 from zkdash.alerts.roles import is_hook
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
-from zkdash.store.rows import from_row
+from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection
 
 
@@ -20,7 +28,8 @@ async def read_situation(
     connection: Connection, delivery: Delivery, routes: Iterable[AlertConfig], lookup: ClusterLookup
 ) -> Situation:
     incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
-    firing = await _find_still_firing(connection, incidents, lookup)
+    ended_ids = await _find_ended_relapses(connection, delivery, incidents)
+    firing = await _find_still_firing(connection, [each for each in incidents if each.id not in ended_ids], lookup)
     is_over = bool(incidents) and not firing and not any(incident.is_unwatched for incident in incidents)
     if not delivery.is_retry:  # a first attempt shouldn't wait for queries that it doesn't need
         return Situation(firing=firing, is_over=is_over)
@@ -40,18 +49,46 @@ async def read_situation(
     )
 
 
-async def read_firing_problems(connection: Connection, lookup: ClusterLookup) -> set[str]:
-    """Return the `name_problems` of all that is firing, also under the names that older messages may have."""
-    names: set[str] = set()
-    for row in await incident_rows.find_open(connection):
-        incident = from_row(Incident, row)
-        if incident.firing:
-            clusters = lookup.affected_clusters(incident)
-            old_names = [
-                name for each in clusters for name in (*lookup.former_names(each), *lookup.earlier_names(each))
-            ]
-            names |= name_problems({**row, "clusters": [*clusters, *old_names]})
-    return names
+async def read_recurrence(connection: Connection, recovery: Delivery, lookup: ClusterLookup) -> Recurrence:
+    ended = parse_incidents(recovery.payload)
+    clusters = {cluster for incident in ended for cluster in list_clusters(incident)}
+    for row in await delivery_rows.find_incidents(connection, recovery.id):  # they may have been renamed or removed
+        clusters.update(lookup.list_paths_during(row["cluster"], row["opened_at"], recovery.created_at))
+    paths = {path for cluster in clusters for path in lookup.clusters_on_same_ensemble(cluster)}
+    _conditions, open_rows = await incident_rows.find_conditions_and_open(connection, paths)
+
+    ended_ids, firing_ids = set(), set()
+    for row in (row for row in open_rows if row["firing"]):
+        problems = _name_problems_under_all_names(row, lookup)
+        if recurred_ids := {incident["id"] for incident in ended if name_problems(incident) & problems}:
+            ended_ids |= recurred_ids
+            firing_ids.add(row["id"])
+    if not firing_ids:
+        return Recurrence()
+
+    notifications = await incident_rows.find_notifications(connection, firing_ids)
+    own = [row for row in notifications if row["route"] == recovery.route]
+    is_announced = any(row["state"] == NotificationState.NOTIFIED and row["resolved_told_at"] is None for row in own)
+    return Recurrence(
+        ids=ended_ids,
+        is_unannounced=not is_announced,
+        is_same_alert=firing_ids.issuperset(incident["id"] for incident in ended),
+    )
+
+
+def _name_problems_under_all_names(incident_row: Row, lookup: ClusterLookup) -> set[str]:
+    """An older message may have a former name of the cluster."""
+    clusters = lookup.affected_clusters(from_row(Incident, incident_row))
+    old_names = [name for each in clusters for name in (*lookup.former_names(each), *lookup.earlier_names(each))]
+    return name_problems({**incident_row, "clusters": [*clusters, *old_names]})
+
+
+async def _find_ended_relapses(connection: Connection, alarm: Delivery, incidents: Sequence[Incident]) -> set[int]:
+    """A flapping alert may be firing again, although the recovery for this message is waiting behind it."""
+    ids = [incident.id for incident in incidents if incident.is_flapping or incident.was_replaced]
+    rows = await delivery_rows.find_states_by_incident(connection, ids) if ids else []
+    later = [row for row in rows if row["route"] == alarm.route and row["number"] > alarm.number]
+    return {row["incident_id"] for row in later if row["kind"] == DeliveryKind.RESOLVED}
 
 
 async def _find_still_firing(

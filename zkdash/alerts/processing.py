@@ -18,7 +18,7 @@ from zkdash.alerts.deliveries import (
     NotificationState,
 )
 from zkdash.alerts.episodes import Episode, parse_episodes
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident, IncidentKey
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, list_keys, route_matches_incident
 from zkdash.alerts.redaction import Redactor
@@ -84,7 +84,7 @@ class PlanningInput:
     """What the store knows that plans depend on."""
 
     context: PlanningContext
-    scheduled_conditions: list[Row]
+    scheduled_conditions: dict[IncidentKey, Condition]
     notifications_by_route: dict[str, list[IncidentNotification]]
     episodes: list[Episode]
 
@@ -113,7 +113,7 @@ async def read_planning_input(
 
     return PlanningInput(
         context=build_planning_context(settings, rows.muting, now),
-        scheduled_conditions=rows.scheduled_conditions,
+        scheduled_conditions={each.key: each for each in map(_condition_from_row, rows.scheduled_conditions)},
         notifications_by_route=notifications_by_route,
         episodes=parse_episodes(rows.episodes),
     )
@@ -150,10 +150,10 @@ async def process_events(
 
 
 async def process_due_conditions(
-    connection: Connection, scheduled_conditions: Iterable[Row], settings: AlertSettings, *, now: int
+    connection: Connection, conditions: Iterable[Condition], settings: AlertSettings, *, now: int
 ) -> list[Incident]:
     """Update incidents after time has passed. Returns the new or changed incidents."""
-    clusters = {row["cluster"] for row in scheduled_conditions if is_check_due(row["look_at"], now, settings.alerting)}
+    clusters = {each.cluster for each in conditions if is_check_due(each.next_check_at or 0, now, settings.alerting)}
     if not clusters:
         return []
 

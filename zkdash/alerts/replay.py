@@ -293,6 +293,7 @@ class ReplayEngine:
             rate_limits=self._rate_limits_by_route.get(route.name, RouteRateLimits()),
             new_message_id=lambda: f"msg_{next(self._ids)}",
             episodes=episodes.take(paths),
+            conditions=self.tracker.conditions,
         )
 
         episodes.put_back(plan.episodes)

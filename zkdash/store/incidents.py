@@ -146,7 +146,7 @@ async def find_clusters_in_trouble(connection: Connection) -> set[str]:
 
 
 async def prune_conditions(connection: Connection, before: int, limit: int) -> int:
-    """Delete up to `limit` conditions that have been false since before a given time. Returns the number deleted."""
+    """Delete up to `limit` false conditions that last became true before a given time. Returns their number."""
     key_columns = list(conditions.primary_key)
     old_keys = (
         select(*key_columns)

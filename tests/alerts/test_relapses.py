@@ -45,6 +45,14 @@ def test_relapse_that_outlasts_the_reconnect_is_sent_ten_seconds_later():
     assert list_since_relapse(story)[0] == (pytest.approx(15, abs=1), "ops", "flapping", ["a no-leader"])
 
 
+@pytest.mark.parametrize(("route_type", "message_count"), [("discord", 1), ("webhook", 2)])
+def test_chat_gets_a_relapse_and_its_end_once_although_both_rules_flap(route_type, message_count):
+    story = Story(to(type=route_type, on=frozenset({"*"}))).regain("a")
+    for start in (0, 60, 120, RELAPSE_S):
+        story.at(start).see(NO_LEADER).at(start + 4).lose("a").at(start + 20).regain("a").at(start + 24).see(LEADER)
+    assert [kind for _, _, kind, _ in list_since_relapse(story)] == ["flapping"] * 2 * message_count
+
+
 def test_route_that_names_the_rule_does_not_wait_for_the_session():
     story = let_only_no_leader_flap(to(on=frozenset({"no-leader", "CRITICAL", "RECOVERED"})))
     story.suspend("a").see(NO_LEADER)

@@ -16,14 +16,21 @@ from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, ClusterLookup
 
 def count_known_losses_as_sent(candidates: Sequence[Candidate], lookup: ClusterLookup) -> list[Candidate]:
     """Return the candidates. A loss that a recent message about `no-leader` stands for has that `shared_message_id`."""
-    sent_by_cause = {
-        get_group_key(each.incident, lookup): each.notification for each in candidates if _is_sent_no_leader(each)
-    }
+    no_leader_by_cause = {get_group_key(each.incident, lookup): each for each in candidates if _is_sent_no_leader(each)}
 
     def share_message(candidate: Candidate) -> Candidate:
         loss = candidate.incident
-        sent = sent_by_cause.get(get_group_key(loss, lookup)) if _is_new_loss(candidate) else None
-        if sent is None or loss.opened_at > (sent.told_at or 0) + JOIN_WINDOW_MS:
+        is_outage = loss.is_open and loss.inhibits_others and not candidate.notification.escalation
+        no_leader = no_leader_by_cause.get(get_group_key(loss, lookup)) if is_outage else None
+        if no_leader is None or no_leader.incident.is_flapping != loss.is_flapping:  # their ends would differ
+            return candidate
+
+        sent = no_leader.notification
+        if candidate.has_come_back and loss.last_seen_at <= (sent.last_told_at or 0) + JOIN_WINDOW_MS:
+            return candidate.with_notification(level=loss.level, last_told_at=sent.last_told_at, flapping_told_at=None)
+
+        is_new = _is_unsent(candidate) and not loss.is_flapping
+        if not is_new or loss.opened_at > (sent.told_at or 0) + JOIN_WINDOW_MS:
             return candidate
         notification = replace(sent, id=candidate.notification.id, incident_id=loss.id)
         return replace(candidate, notification=notification, shared_message_id=sent.group_id)
@@ -44,7 +51,9 @@ def keep_ends_together(candidates: Sequence[Candidate], lookup: ClusterLookup) -
 
     def must_wait(candidate: Candidate) -> bool:
         end = candidate.incident
-        if candidate.kind_to_send is not DeliveryKind.RESOLVED or end.is_unwatched or end.key in open_keys:
+        is_end_of_relapse = candidate.kind_to_send is DeliveryKind.FLAPPING and end.is_between_relapses
+        is_end = candidate.kind_to_send is DeliveryKind.RESOLVED and not end.is_unwatched and end.key not in open_keys
+        if not is_end and not is_end_of_relapse:
             return False
         if end.rule == NO_LEADER:
             return lost.issuperset(lookup.affected_clusters(end))
@@ -54,14 +63,11 @@ def keep_ends_together(candidates: Sequence[Candidate], lookup: ClusterLookup) -
 
 
 def _is_sent_no_leader(candidate: Candidate) -> bool:
+    """Return whether the route knows that there is no leader now."""
     incident = candidate.incident
-    return incident.rule == NO_LEADER and incident.is_open and not incident.is_flapping and candidate.is_notified
+    is_firing = incident.rule == NO_LEADER and incident.is_open and incident.firing
+    return is_firing and candidate.is_notified and not candidate.has_come_back
 
 
-def _is_new_loss(candidate: Candidate) -> bool:
-    """A flapping loss has its own rules, and an escalation is always sent."""
-    incident, notification = candidate.incident, candidate.notification
-    if not incident.is_open or not incident.inhibits_others or incident.is_flapping:
-        return False
-    is_unsent = notification.state is NotificationState.WAITING and notification.told_at is None
-    return is_unsent and not notification.escalation
+def _is_unsent(candidate: Candidate) -> bool:
+    return candidate.notification.state is NotificationState.WAITING and candidate.notification.told_at is None

@@ -15,6 +15,7 @@ from zkdash.access.service import AccessService
 from zkdash.access.sign_in_setup import finish_setup
 from zkdash.alerts.heartbeat import Heartbeat
 from zkdash.alerts.service import AlertService
+from zkdash.alerts.tracker import Condition
 from zkdash.apps.memory import KEEP_UNSEEN_DAYS, ApplicationMemory
 from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.service import ApplicationService
@@ -52,7 +53,7 @@ from zkdash.status.service import StatusService
 from zkdash.store import Store, access, applications, events, incidents, outages, server_history
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.retention import Retention
-from zkdash.store.rows import from_row
+from zkdash.store.rows import from_row, to_row
 from zkdash.timeline.renames import RenameNotice, RetiredHistory
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
@@ -157,6 +158,7 @@ class Platform:
             is_watched=self._is_watched,
             describe_status=self.status.describe_for_message,
             describe_recovery=lambda alert: self.outage_recorder.describe_recovery(alert),
+            on_rule_handed_over=self._continue_rule,
             now=self.replicas.event_clock.read_ms,
         )
         self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
@@ -373,6 +375,10 @@ class Platform:
             raise StartError(f"can't read the firing alerts: {error}") from error
 
         self.rules.load(from_row(FiringRule, row) for row in rows)
+        self.server_rules.forget_quiet_clusters()
+
+    def _continue_rule(self, condition: Condition) -> None:
+        self.rules.inherit(from_row(FiringRule, to_row(condition)), condition.reason)
         self.server_rules.forget_quiet_clusters()
 
     def _close_incidents_of_unwatched_clusters(self, *, at_once: bool = False) -> None:

@@ -11,15 +11,17 @@ from tests.support.builders.outages import LOST_AT, outage
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import alerting, route
-from tests.support.services.past import ALERTING, ALONE, Story, rule, to
+from tests.support.services.past import ALERTING, ALONE, Story, event, rule, to
 from tests.support.services.stores import ONE_ENGINE
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.tracker import IncidentTracker
 from zkdash.common.events import Cause, Severity
+from zkdash.common.tags import ClusterIdentity
 from zkdash.store import Store
 from zkdash.store.deliveries import VisibleTo
+from zkdash.timeline.cluster_log import ClusterLog, ClusterVersion
 
 PATHS = ["kafka", "solr"]
 TOGETHER = ClusterLookup(clusters_on_same_ensemble=lambda name: PATHS if name in PATHS else (name,))
@@ -124,6 +126,58 @@ def test_path_that_remains_gets_an_incident_at_once_if_the_flapping_one_was_firi
     tracker.close_unwatched(lambda cluster: cluster == "solr", past.past.at)
     tracker.open_missing_incidents(lambda cluster: cluster == "solr", past.past.at)
     assert [incident.cluster for incident in tracker.open_incidents.values()] == clusters
+
+
+def remove_path(past, removed, *, ensemble_of_other="one"):
+    """Return a tracker after one path was removed, and the rules that it has handed over."""
+    (other,) = set(PATHS) - {removed}
+    now = past.past.at
+    log = ClusterLog(
+        [
+            ClusterVersion(removed, ClusterIdentity(removed), "one", T0, now),
+            ClusterVersion(other, ClusterIdentity(other), ensemble_of_other, T0),
+        ]
+    )
+    tracker = IncidentTracker(
+        ALERTING,
+        cluster_lookup=ClusterLookup(log=lambda: log),
+        conditions=past.past.tracker.conditions.values(),
+        incidents=past.past.tracker.open_incidents.values(),
+    )
+    rules = tracker.hand_over_shared(other.__eq__)
+    tracker.close_unwatched(other.__eq__, now)
+    tracker.open_missing_incidents(other.__eq__, now)
+    return tracker, [(each.cluster, each.rule) for each in rules]
+
+
+@pytest.mark.parametrize(("removed", "other"), [PATHS, PATHS[::-1]])
+def test_acknowledged_outage_goes_on_under_the_path_that_remains(removed, other):
+    past = story().suspend(*PATHS).lose(*PATHS).at(60)
+    past.past.acknowledge(-1)
+    tracker, rules = remove_path(past, removed)
+    assert [(each.id, each.cluster, each.is_acknowledged) for each in tracker.open_incidents.values()] == [
+        (-1, other, True)
+    ]
+    assert not rules
+
+    tracker.apply_event(event(connected(other)))
+    assert not tracker.open_incidents
+
+
+def test_rule_about_servers_goes_on_under_the_path_that_remains():
+    tracker, rules = remove_path(story().see(rule("kafka", "server-down")).at(60), "kafka")
+    assert rules == [("solr", "server-down")]
+    assert [(each.id, each.cluster) for each in tracker.open_incidents.values()] == [(-1, "solr")]
+
+    tracker.apply_event(event(rule("solr", "server-down", fires=False)))
+    assert not tracker.open_incidents
+
+
+def test_nothing_is_handed_over_to_other_servers_or_to_a_path_that_has_recovered():
+    elsewhere, _ = remove_path(story().see(rule("kafka", "server-down")).at(60), "kafka", ensemble_of_other="two")
+    recovered, _ = remove_path(story().suspend(*PATHS).lose(*PATHS).regain("solr").at(60), "kafka")
+    for tracker in (elsewhere, recovered):
+        assert [(each.cluster, each.is_unwatched) for each in tracker.changed_incidents.values()] == [("kafka", True)]
 
 
 @pytest.mark.slow

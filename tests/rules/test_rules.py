@@ -583,7 +583,7 @@ def test_every_rule_has_a_valid_default() -> None:
     assert all(parse(rule, "on") is not None for rule in rule_options().values())
 
 
-async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> None:
+async def test_paths_of_one_ensemble_are_judged_once_and_a_new_first_one_ends_no_alert() -> None:
     desk = await Desk(None, ("solr", "server-down", NAMES[0], Severity.WARNING, 1)).start()
     desk.bus.clusters.names = lambda: ["kafka", "solr"]
     desk.bus.clusters.on_same_ensemble = lambda name: ["kafka", "solr"]
@@ -591,11 +591,12 @@ async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> N
     judged: list[str] = []
     desk.service.evaluate = lambda view, *_: judged.append(view.cluster)  # type: ignore[method-assign,assignment]  # a spy
     desk.service._on_sampled("", ["kafka", "solr"], [sample(desk.now, NAMES[0])])
-    assert judged == ["kafka"]
-    # The incident for the previous path is closed, because the rule now reports the first path.
     desk.service._on_clusters_changed("")
-    assert [(one.cluster, one.rule, one.cause) for one in desk.recorded] == [("solr", "server-down", Cause.RESOLVED)]
-    assert "Now reported for kafka" in desk.recorded[0].reason
+    assert (judged, desk.recorded) == (["solr"], [])
+
+    desk.service.tracker.states_by_cluster.clear()
+    desk.service._on_sampled("", ["kafka", "solr"], [sample(desk.now, NAMES[0])])
+    assert judged == ["solr", "kafka"]
 
 
 async def test_pending_rule_has_the_time_at_which_it_will_fire() -> None:

@@ -106,6 +106,12 @@ def test_flapping_does_not_end_with_an_all_clear_if_zkdash_starts_in_an_outage()
     assert list_types(outcome, "hook")[-2:] == ["incidents.flapping", "cluster.lost"]
 
 
+@pytest.mark.parametrize("path", [1, 2])
+def test_outage_pages_once_and_stays_at_alertmanager_when_a_path_is_removed(path):
+    outcome = play_and_judge(write("kill 1", 35, f"remove {path}", 20, "start 1", 10, paths=2, **STANDALONE))
+    assert list_types(outcome, "hook") == ["cluster.lost", "cluster.recovered"]
+
+
 def test_alertmanager_notifies_of_the_next_outage_after_the_first_path_is_removed():
     outcome = play_and_judge(write(*OUTAGE, "remove 1", 8, "kill 1", 50, paths=2, **STANDALONE))
     *_, last = (each for each in outcome.alertmanager.list_notifications() if each.labels["rule"] == "lost")

@@ -174,18 +174,28 @@ async def reset_waiting_conditions(connection: Connection, settings: AlertSettin
     await _save_tracker_changes(connection, tracker, settings, now=now)
 
 
-async def reconcile_incidents(connection: Connection, settings: AlertSettings, now: int) -> list[Incident]:
-    """Close the incidents that nobody watches, and open those that are missing. Returns them."""
+async def reconcile_incidents(
+    connection: Connection, settings: AlertSettings, now: int
+) -> tuple[list[Incident], list[Condition]]:
+    """Hand over or close the incidents of removed clusters, and open those that are missing.
+
+    Returns them, and the firing rules that have been handed over.
+    """
     clusters = await incident_rows.find_clusters_in_trouble(connection)
     if not clusters:
-        return []
+        return [], []
+
+    def may_be_watched(name: str) -> bool:
+        return settings.is_watched(name) or settings.may_be_discovered(name)
 
     tracker = await _load_tracker(connection, clusters, settings)
+    handed_over = []
     if settings.closes_unwatched and not settings.replicas_differ():
-        tracker.close_unwatched(lambda name: settings.is_watched(name) or settings.may_be_discovered(name), now)
+        handed_over = tracker.hand_over_shared(may_be_watched)
+        tracker.close_unwatched(may_be_watched, now)
     tracker.open_missing_incidents(settings.is_watched, now)
     changes = await _save_tracker_changes(connection, tracker, settings, now=now)
-    return changes.incidents
+    return changes.incidents, handed_over
 
 
 async def _load_tracker(connection: Connection, clusters: Iterable[str], settings: AlertSettings) -> IncidentTracker:

@@ -28,6 +28,7 @@ from zkdash.alerts.refresher import Refresher
 from zkdash.alerts.sender import Sender
 from zkdash.alerts.source_outage import DISCOVERY_NOTICE, SAVED_NOTICE, SourceOutageReporter
 from zkdash.alerts.topics import DELIVERY_CHANGED, HOLD_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
+from zkdash.alerts.tracker import Condition
 from zkdash.alerts.user_actions import AlertActions
 from zkdash.common import StartError
 from zkdash.common.bus import HOUSEKEEPING, Bus
@@ -79,6 +80,7 @@ class AlertService(AlertQueries, Service):
         is_watched: Callable[[str], bool] = lambda _cluster: True,
         describe_status: DescribeStatus = lambda _cluster, _alerts: None,
         describe_recovery: Callable[[Incident], Recovery | None] = lambda _incident: None,
+        on_rule_handed_over: Callable[[Condition], None] = lambda _condition: None,
         now: Callable[[], int] = now_ms,
         later: Later = later,
         chance: Callable[[], float] = random.random,
@@ -117,6 +119,7 @@ class AlertService(AlertQueries, Service):
             self._live_store,
             on_incidents_changed=self._on_incidents_changed,
             on_delivery_created=self._on_delivery_created,
+            on_rule_handed_over=on_rule_handed_over,
             on_delivery_dropped=self._on_delivery_changed,
             on_delivery_revived=self._on_delivery_revived,
             on_routes_reconciled=self._sender.set_routes,

@@ -99,6 +99,23 @@ class RuleEngine(Service):
                     if key not in states or states[key].firing_severity is None:  # its delay may still be running here
                         states[key] = state
 
+    def inherit(self, rule: FiringRule, reason: str) -> None:
+        """Let a rule about servers go on firing under this path, because the one that reported it was removed."""
+        self.load([rule])
+        self.log.record(
+            Observation(
+                cluster=rule.cluster,
+                at=self.log.now(),
+                kind=EventKind.RULE,
+                cause=Cause.FIRING,
+                rule=rule.rule,
+                subject=rule.subject,
+                severity=rule.severity,
+                reason=reason,
+                reason_phrases=rule.reason_phrases,
+            )
+        )
+
     def rename(self, former_name: str, name: str) -> None:
         """Let the rules of a renamed cluster go on firing, or waiting for their delay."""
         for tracker in self._trackers:

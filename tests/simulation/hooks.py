@@ -26,6 +26,8 @@ def judge_hooks(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     for route in (route for route in list_routes(outcome.setup) if route.is_hook):
         calls = [run.message for run in outcome.runs[route.name]] or outcome.messages[route.name]
         for message in filter(_is_alarm, calls):
+            if len({alert["group"] for alert in message.alerts}) > 1:
+                yield Finding("several-ensembles", message.at, f'{route.name} got "{message.data["title"]}"')
             if all(alert["impact"] == "unavailable" for alert in message.alerts):
                 yield from _judge_mark(route, message, outcome, truth)
 
@@ -121,8 +123,8 @@ def _judge_retry(route: Route, retry: Run, earlier: list[Run], outcome: Outcome,
         return
 
     is_over = message.is_late or _is_long_over(message, truth)
-    if is_over and _may_have_run(earlier) and (route.gets_recoveries or _has_reached_chat(message, outcome)):
-        yield Finding("needless-retry", retry.at, f"{ran} after the outage, although it may have run")
+    if is_over and (_may_have_run(earlier) if route.gets_recoveries else _has_reached_chat(message, outcome)):
+        yield Finding("needless-retry", retry.at, f"{ran} after the outage, which was known")
     if reason := _find_reason_to_wait(retry, earlier, outcome, truth):
         yield Finding("early-retry", retry.at, f"{ran} {reason}")
 
@@ -169,6 +171,9 @@ def _find_deadline_of_retry(runs: list[Run], outcome: Outcome, truth: Truth) -> 
     free -= _to_spans(outcome.runs[last.message.data["route"]])
     if _is_alarm(last.message):
         free -= _find_waits_of_alarm(runs, outcome, truth)
+    else:  # a recovery waits for the end of a newer outage that the script doesn't get
+        for cluster in truth.list_clusters(last.message.alerts):
+            free -= (cluster.unreachable & cluster.ensemble_muted).widen(after=NOTICE_RECOVERY_S)
     return min((span.start for span in free.at_least(_RESUMING_S)), default=math.inf) + _RESUMING_S
 
 
@@ -185,7 +190,14 @@ def _find_waits_of_alarm(runs: list[Run], outcome: Outcome, truth: Truth) -> Spa
 
 def _may_be_dropped(route: Route, runs: list[Run], deadline: float, outcome: Outcome, truth: Truth) -> bool:
     message = runs[0].message
-    if not _is_alarm(message) or not _may_have_run(runs) or _has_outage_lasted(message, deadline, outcome, truth):
+    if not _is_alarm(message):  # the next recovery of a flapping alert replaces it
+        later = [run.message for run in outcome.runs[route.name] if run.at > runs[-1].at and _is_alarm(run.message)]
+        return any(_list_ids(alarm) >= _list_ids(message) for alarm in later)
+    if _has_outage_lasted(message, deadline, outcome, truth):
         return False
     could_reach_people = bool(Spans([(message.at, deadline)]) - truth.facts["refusing"])
-    return route.gets_recoveries or could_reach_people
+    return _may_have_run(runs) if route.gets_recoveries else could_reach_people
+
+
+def _list_ids(message: Message) -> set[int]:
+    return {alert["id"] for alert in message.alerts}

@@ -13,7 +13,7 @@ from tests.simulation.hooks import find_pending_times, find_turn
 from tests.simulation.outcome import Finding, Message, Outcome
 from tests.simulation.routes import ESCALATE_AFTER_S, Route, list_routes
 from tests.simulation.spans import Span, Spans
-from tests.simulation.truth import CLOSING_S, ELECTION_S, FLAP_CALM_S, GROUP_INTERVAL_S, OUT_S, ClusterTruth, Truth
+from tests.simulation.truth import CLOSING_S, ELECTION_S, GROUP_INTERVAL_S, OUT_S, ClusterTruth, Truth
 
 _FIRST_LOSS_S = 30
 _NO_LEADER_S = 3
@@ -107,6 +107,8 @@ def _judge_each_word(channel: Channel, truth: Truth) -> Iterator[Finding]:
         kind = word.message.data["kind"]
         if (not route.gets_recoveries and kind != "firing") or (not route.gets_losses and kind != "resolved"):
             yield Finding("needless-run", word.at, got)
+        if route.is_hook and word.message.type != ("cluster.lost" if word.says_out else "cluster.recovered"):
+            yield Finding("wrong-type", word.at, f"{got} as {word.message.type}")
         if word.says_out and not any(
             each.start < word.at < _find_last_chance(channel, each, truth) for each in outages
         ):
@@ -128,7 +130,8 @@ def _judge_last_words(channel: Channel, pending: Spans, truth: Truth) -> Iterato
     if route.gets_losses and not route.is_for_escalations:
         joined = truth.join_unnoticed(cluster.unreachable, truth.stopped)
         for piece in (cluster.out & cluster.watched) - channel.muted - truth.undeliverable:
-            deadline = piece.start + (OUT_S if cluster.may_flap(piece.start + 1) else _FIRST_LOSS_S)
+            is_damped = cluster.may_flap(piece.start + 1) and not route.gets_every_change
+            deadline = piece.start + (OUT_S if is_damped else _FIRST_LOSS_S)
             deadline = channel.find_turn(deadline)
             words = [word for word in channel.words if joined.find(piece.start).start < word.at <= deadline]
             if deadline < piece.end and not (words and words[-1].says_out):
@@ -147,38 +150,17 @@ def _find_deadline_of_recovery(channel: Channel, calm_since: float, truth: Truth
     losses = [word for word in channel.words if word.says_out and word.at < truth.delay(calm_since, 20)]
     if losses and len(losses[-1].message.data["incidents"]) > 1:
         held_s += GROUP_INTERVAL_S
-    if channel.route.is_hook and channel.cluster.may_flap(calm_since):
-        held_s += FLAP_CALM_S
     deadline = truth.delay(calm_since, CLOSING_S)
     return truth.delay(deadline + held_s, ELECTION_S) if held_s else deadline
 
 
 def _lacks_recovery(channel: Channel, at: float, truth: Truth) -> bool:
     last = next((word for word in reversed(channel.words) if word.at <= at), None)
-    if last is not None and _was_removed_in_silence(channel.cluster, last.at, at, truth):
-        return False
     if channel.route.gets_losses:
-        if channel.route.is_for_escalations and last is not None and _was_closed_by_removal(channel, last, at, truth):
-            return False
         is_waiting = channel.route.is_hook and last is not None and last.message.data["kind"] != "resolved"
-        if is_waiting and any(last.at < removal < at for removal in truth.removals):
-            is_waiting = False  # the flapping alert was closed as no longer monitored
         return is_waiting or (last is not None and last.says_out)
     noticed = (channel.cluster.out - channel.muted - truth.stopped).at_least(_FIRST_LOSS_S)
     return bool(noticed.within(last.at if last else 0, at).at_least(_FIRST_LOSS_S))
-
-
-def _was_closed_by_removal(channel: Channel, last: Word, until: float, truth: Truth) -> bool:
-    """The shared alert is closed with the other path. A new one that resolves soon is never escalated."""
-    removals = [at for at in truth.removals if last.at < at < until]
-    return any(channel.cluster.unreachable.within(at, until).length < ESCALATE_AFTER_S for at in removals)
-
-
-def _was_removed_in_silence(cluster: ClusterTruth, since: float, until: float, truth: Truth) -> bool:
-    """The shared alert is closed with the other path. A new one that is muted until it resolves is never sent."""
-    audible = cluster.out - cluster.muted
-    removals = [at for at in truth.removals if since < at < until and at in cluster.muted]
-    return any(not audible.within(at, until).at_least(_FIRST_LOSS_S) for at in removals)
 
 
 # How much
@@ -189,8 +171,8 @@ def _count_words(channel: Channel, truth: Truth) -> Iterator[Finding]:
     route = channel.route
     for says_out in (True, False):
         spells = channel.cluster.unreachable
-        starts = [spell.start for spell in spells] + truth.removals
-        extras = [] if route.is_hook and says_out else [at for at in starts if channel.cluster.may_flap(at + 1)]
+        starts = [spell.start for spell in spells]
+        extras = [] if route.is_hook else [at for at in starts if channel.cluster.may_flap(at + 1)]
         chances = sorted((starts + extras) * route.rules_for_outage)
         for word in (word for word in channel.words if word.says_out == says_out):
             if _is_no_leader_flapping_apart(word, channel):
@@ -235,11 +217,13 @@ def _has_flapped(alert: dict) -> bool:
 
 
 def _judge_ids(route: Route, messages: list[Message], pending: Spans, truth: Truth) -> Iterator[Finding]:
-    """A program that keeps alerts by their id sees each one end, once."""
+    """A program that keeps alerts by their id sees each one end, once. For a hook, a relapse opens it again."""
     open_ids = set()
     ended_ids = set()
     for message in messages:
         for alert in message.alerts:
+            if route.is_hook and (alert["status"] == "firing" or not route.gets_losses):
+                ended_ids.discard(alert["id"])
             if alert["id"] in ended_ids:
                 yield Finding("too-many-messages", message.at, f"{route.name} got alert {alert['id']} after its end")
             if alert["status"] == "resolved":
@@ -301,10 +285,9 @@ def _judge_escalations(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
             yield Finding("early-escalation", at, "the team hadn't had its time")
 
     attended_times = [*escalations, *outcome.acknowledged_at_by_alert.values()]
-    new_alerts = Spans((at, at + 1) for at in truth.removals)  # the other path may get one, whose time starts anew
     for cluster in truth.clusters[: len(truth.paths)]:
         joined = truth.join_unnoticed(cluster.unreachable, truth.stopped)
-        unattended = (cluster.out & cluster.watched) - cluster.muted - truth.undeliverable - new_alerts
+        unattended = (cluster.out & cluster.watched) - cluster.muted - truth.undeliverable
         for piece in unattended.at_least(OUT_S + ESCALATE_AFTER_S):
             if not any(joined.find(piece.start).start < at < piece.end for at in attended_times):
                 yield Finding("missed-escalation", piece.end, f"nobody acknowledged the outage {piece}")

@@ -221,7 +221,6 @@ def _find_end_of_worse_page(level: Level, since: float, until: float) -> float:
 
 def _find_needless_pages(level: Level, truth: Truth) -> Iterator[Finding]:
     unused = list(level.spells)
-    removals = list(truth.removals)
     for page in level.pages:
         spells = [
             spell for spell in (level.spells if page.is_reopened else unused) if _explains(spell, page, level, truth)
@@ -230,10 +229,6 @@ def _find_needless_pages(level: Level, truth: Truth) -> Iterator[Finding]:
             continue
         if _is_retry_after_closing(page, level, truth):
             yield Finding("extra-page", page.at, f"{page} was retried after its end", is_imprecise=True)
-            continue
-        if not spells and (removal := next((at for at in removals if at < page.at), None)):
-            removals.remove(removal)
-            yield Finding("extra-page", page.at, f"{page} is for the path that wasn't removed", is_imprecise=True)
             continue
         if not spells:
             spells = [spell for spell in level.spells if _is_left_over_again(spell, page, level, truth)]
@@ -288,8 +283,7 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
                 text = f"{page} is only what is left of {worse_page}"
                 yield Finding("page-for-improvement", page.at, text, is_imprecise=has_restarted)
 
-    counted_since = max((at for at in truth.removals if at < page.at), default=0)  # the count may go with the path
-    patience_s = replace(level, pages=level.list_pages(counted_since)).get_patience_s(page.at - 0.001)
+    patience_s = level.get_patience_s(page.at - 0.001)
     noticed = (level.certain - level.blocked - truth.respites).at_least(level.deadline_s)
     last_end = max((piece.end for piece in noticed if piece.end <= level.joined.find(spell.start).start), default=0)
     earliest = min(last_end + patience_s, level.joined.find(spell.start).start + _LASTING_S) - _DATING_S
@@ -303,14 +297,13 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
 def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
     for page in level.pages:
         spell = level.certain.find(page.closed_at)
-        is_replaced = any(page.at < at < page.closed_at for at in truth.removals)
         was_delayed = page.closed_at in truth.undeliverable.widen(after=2)
         is_known = spell and (
             spell.start < page.at or (Spans([spell]) - level.blocked).within(0, page.closed_at).at_least(30)
         )
         is_early = is_known and page.closed_at < spell.end - 3
         has_fallen = truth.respites.within(page.at - 30, page.closed_at)
-        if is_early and not has_fallen and not (page.is_closed_by_person or is_replaced or was_delayed):
+        if is_early and not has_fallen and not (page.is_closed_by_person or was_delayed):
             yield Finding("closed-early", page.closed_at, f"{page} was closed while the cluster was out {spell}")
 
         for calm in (~level.spells).within(page.at, page.closed_at) & truth.story:
@@ -338,15 +331,14 @@ def _judge_alertmanager(
         firing |= spans
         own_keys.add(key)
         at = min(spans).start
-        is_replacement = any(removal <= at for removal in truth.removals)
-        if "zkdash_recurrence" in labels and len(cluster.unreachable.within(0, at)) < 2 and not is_replacement:
+        if "zkdash_recurrence" in labels and len(cluster.unreachable.within(0, at)) < 2:
             yield Finding("needless-label", at, "a silence made on the first outage would miss the next one")
 
     for piece in (cluster.out & cluster.watched) - level.blocked - truth.undeliverable - truth.respites:
         posts = [post for post in alertmanager.posts if post.starts_at > piece.start - 0.01]
         first_alert_at = min((post.at for post in posts if post.key in own_keys), default=math.inf)
         due = Spans([(min(first_alert_at, piece.start + OUT_S), piece.end)])
-        for gap in due - firing.bridge(1) - Spans((at, at + 30) for at in truth.removals):
+        for gap in due - firing.bridge(1):
             yield Finding("closed-early-at-alertmanager", gap.start, f"{cluster.name} was out {gap} without an alert")
 
     for calm in ~cluster.unreachable & truth.story:

@@ -30,6 +30,11 @@ class Route(NamedTuple):
         return self.on != "LOST"
 
     @property
+    def gets_every_change(self) -> bool:
+        """Whether flapping doesn't delay its losses."""
+        return self.is_hook and self.gets_recoveries
+
+    @property
     def joins_no_leader(self) -> bool:
         """Whether it hears of an outage as `no-leader`, and then not again as LOST. Only people read such a chat."""
         return self.type == "discord" and self.on == "*"

@@ -78,6 +78,17 @@ def test_message_at_the_wrong_time(outcome, route, message_type, at, rule):
     assert rule in list_broken_rules(outcome)
 
 
+def test_hook_that_gets_another_type(outcome):
+    outcome.hook[-1] = outcome.hook[-1]._replace(type="incidents.flapping")
+    assert list_broken_rules(outcome) == {"wrong-type"}
+
+
+def test_hook_that_gets_two_ensembles_at_once(outcome):
+    alerts = outcome.hook[0].data["incidents"]
+    alerts.append({**alerts[0], "group": "billing/outage"})
+    assert "several-ensembles" in list_broken_rules(outcome)
+
+
 def test_script_that_runs_for_a_recovery(outcome):
     outcome.messages["restart"].append(outcome.hook[-1])
     assert "needless-run" in list_broken_rules(outcome)
@@ -149,13 +160,9 @@ def test_record_with_a_short_hole_is_wrong(outcome):
     assert ("wrong", "outage-misdated") in list_grades(outcome)
 
 
-@pytest.mark.parametrize(("is_path_removed", "grade"), [(True, "imprecise"), (False, "wrong")])
-def test_second_page_for_an_outage(outcome, is_path_removed, grade):
+def test_second_page_for_an_outage(outcome):
     outcome.pages.append(replace(outcome.pages[1], at=IN_SECOND_OUTAGE_S, key="another"))
-    if is_path_removed:
-        outcome.facts.note("watched 1", False, IN_SECOND_OUTAGE_S - 1)
-        outcome.facts.note("watched 1", True, IN_SECOND_OUTAGE_S - 0.5)
-    assert {each for each, rule in list_grades(outcome) if rule in ("extra-page", "needless-page")} == {grade}
+    assert "needless-page" in list_broken_rules(outcome)
 
 
 @pytest.mark.parametrize(
@@ -309,10 +316,12 @@ def test_no_retry_during_the_outage(outcome):
     assert list_broken_rules(outcome) == {"missed-retry"}
 
 
-def test_no_retry_after_the_outage_of_a_script_that_has_not_run(outcome):
+def test_retry_after_a_known_outage_of_a_script_that_has_not_run(outcome):
     busy = outcome.runs["guarded"][0]
     busy.ended_at, busy.exit_code = min(outcome.facts["down"]).end, 75
-    assert list_broken_rules(outcome) == {"missed-retry"}
+    assert not list_broken_rules(outcome)
+    add_retry(outcome, busy, BETWEEN_OUTAGES_S, is_late=True)
+    assert "needless-retry" in list_broken_rules(outcome)
 
 
 def test_no_retry_after_the_outage_although_nobody_else_was_reached(outcome):

@@ -103,7 +103,16 @@ def test_relapse_pages_after_three_minutes_however_many_pages_came_before():
 
 def test_flapping_does_not_end_with_an_all_clear_if_zkdash_starts_in_an_outage():
     outcome = play_and_judge(write(*OUTAGE * 3, "restart 600", 590, "kill 1", 105, **STANDALONE))
-    assert list_types(outcome, "hook")[-2:] == ["incidents.flapping", "cluster.lost"]
+    assert list_types(outcome, "hook") == ["cluster.lost", "cluster.recovered"] * 3 + ["cluster.lost"]
+
+
+@pytest.mark.parametrize("path", [1, 2])
+def test_nothing_is_sent_when_a_path_is_removed_while_a_server_is_down(path):
+    outcome = play_and_judge(write("kill 1", 100, f"remove {path}", 20, "start 1", 40, paths=2, words=("srvr",)))
+    assert [message.data["kind"] for message in outcome.chat] == ["firing", "resolved"]
+    assert "No longer monitored" not in outcome.chat[-1].data["title"]
+    assert outcome.messages[f"team{path}"][-1].data["title"].startswith("No longer monitored")
+    assert len(outcome.pages) == 1
 
 
 @pytest.mark.parametrize("path", [1, 2])

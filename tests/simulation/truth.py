@@ -65,8 +65,6 @@ class Truth:
         """When a cut ends while writes hang, zkdash gets its session back: the level falls from out to stalled."""
         self.muted = self._for_all_paths("muted")
         self.planned = self._for_all_paths("planned")
-        self.removals = [span.end for path in self.paths for span in facts[f"watched {path}"] & self.story]
-        self.removals = [at for at in self.removals if at < outcome.ended_at]
 
         self.undeliverable = _add_pauses_of_retries(facts["refusing"]) | self.stopped
         """A refused message is retried after pauses that double."""

@@ -94,7 +94,7 @@ async def test_hook_that_was_away_is_only_told_to_act_on_the_present_relapse(sto
         await services.wait(20)
 
     marks = [(message["type"], "already_resolved" in message) for message in hook.messages]
-    assert marks == [("cluster.lost", True), ("cluster.lost", False)]
+    assert marks == [("cluster.lost", False)]
 
 
 @ONE_ENGINE

@@ -104,7 +104,7 @@ def _find_duplicates(route: Route, messages: list[Message]) -> Iterator[Finding]
         is_duplicate = bool(message.alerts)
         for alert in message.alerts:
             says = (message.data["kind"], alert["firing"], alert["severity"], len(alert["clusters"]))
-            says += (alert["resolved_at"],)  # each relapse has its own for a hook
+            says += (alert["event_id"],)  # each relapse has its own for a hook
             last_says, last_at = last_by_id.get(alert["id"], (None, 0))
             may_have_risen = alert["impact"] != "unavailable" and message.at > last_at + _RISE_S
             is_duplicate &= says == last_says and not may_have_risen

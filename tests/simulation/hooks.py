@@ -190,10 +190,10 @@ def _find_waits_of_alarm(runs: list[Run], outcome: Outcome, truth: Truth) -> Spa
 
 def _may_be_dropped(route: Route, runs: list[Run], deadline: float, outcome: Outcome, truth: Truth) -> bool:
     message = runs[0].message
-    if not _is_alarm(message):  # the next recovery of a flapping alert replaces it
-        later = [run.message for run in outcome.runs[route.name] if run.at > runs[-1].at and _is_alarm(run.message)]
-        return any(_list_ids(alarm) >= _list_ids(message) for alarm in later)
-    if _has_outage_lasted(message, deadline, outcome, truth):
+    later_alarms = [run.message for run in outcome.runs[route.name] if run.at > runs[-1].at and _is_alarm(run.message)]
+    if route.gets_recoveries and any(_list_ids(alarm) >= _list_ids(message) for alarm in later_alarms):
+        return True  # a relapse has replaced it
+    if not _is_alarm(message) or _has_outage_lasted(message, deadline, outcome, truth):
         return False
     could_reach_people = bool(Spans([(message.at, deadline)]) - truth.facts["refusing"])
     return _may_have_run(runs) if route.gets_recoveries else could_reach_people

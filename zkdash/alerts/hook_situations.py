@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from zkdash.alerts.deliveries import (
     Delivery,
-    DeliveryKind,
     DeliveryState,
     NotificationState,
     list_clusters,
@@ -28,8 +27,7 @@ async def read_situation(
     connection: Connection, delivery: Delivery, routes: Iterable[AlertConfig], lookup: ClusterLookup
 ) -> Situation:
     incidents = [from_row(Incident, row) for row in await delivery_rows.find_incidents(connection, delivery.id)]
-    ended_ids = await _find_ended_relapses(connection, delivery, incidents)
-    firing = await _find_still_firing(connection, [each for each in incidents if each.id not in ended_ids], lookup)
+    firing = await _find_still_firing(connection, incidents, lookup)
     is_over = bool(incidents) and not firing and not any(incident.is_unwatched for incident in incidents)
     if not delivery.is_retry:  # a first attempt shouldn't wait for queries that it doesn't need
         return Situation(firing=firing, is_over=is_over)
@@ -69,11 +67,7 @@ async def read_recurrence(connection: Connection, recovery: Delivery, lookup: Cl
     notifications = await incident_rows.find_notifications(connection, firing_ids)
     own = [row for row in notifications if row["route"] == recovery.route]
     is_announced = any(row["state"] == NotificationState.NOTIFIED and row["resolved_told_at"] is None for row in own)
-    return Recurrence(
-        ids=ended_ids,
-        is_unannounced=not is_announced,
-        is_same_alert=firing_ids.issuperset(incident["id"] for incident in ended),
-    )
+    return Recurrence(ids=ended_ids, is_unannounced=not is_announced)
 
 
 def _name_problems_under_all_names(incident_row: Row, lookup: ClusterLookup) -> set[str]:
@@ -81,14 +75,6 @@ def _name_problems_under_all_names(incident_row: Row, lookup: ClusterLookup) -> 
     clusters = lookup.affected_clusters(from_row(Incident, incident_row))
     old_names = [name for each in clusters for name in (*lookup.former_names(each), *lookup.earlier_names(each))]
     return name_problems({**incident_row, "clusters": [*clusters, *old_names]})
-
-
-async def _find_ended_relapses(connection: Connection, alarm: Delivery, incidents: Sequence[Incident]) -> set[int]:
-    """A flapping alert may be firing again, although the recovery for this message is waiting behind it."""
-    ids = [incident.id for incident in incidents if incident.is_flapping or incident.was_replaced]
-    rows = await delivery_rows.find_states_by_incident(connection, ids) if ids else []
-    later = [row for row in rows if row["route"] == alarm.route and row["number"] > alarm.number]
-    return {row["incident_id"] for row in later if row["kind"] == DeliveryKind.RESOLVED}
 
 
 async def _find_still_firing(

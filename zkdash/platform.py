@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from importlib import import_module
 
@@ -51,7 +53,9 @@ from zkdash.status.outage_log import OutageLog
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.service import StatusService
 from zkdash.store import Store, access, applications, events, incidents, outages, server_history
+from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.lock import lock_database
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row, to_row
 from zkdash.timeline.renames import RenameNotice, RetiredHistory
@@ -60,6 +64,9 @@ from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
 
 L = get_logger(__name__)
+
+PREDECESSOR_TIMEOUT_S = 5.0
+"""How long a start waits for another zkdash on its SQLite database, which may have just been told to stop."""
 
 
 class Platform:
@@ -236,6 +243,8 @@ class Platform:
     async def start(self) -> None:
         """Start all services, but don't watch clusters yet. Raises StartError; call `stop` then, too."""
         running = self._running_services
+        if self.store.is_sqlite:
+            await self._lock_database()
         await self.store.open()
         running.on_stop(self.store.close)
         await finish_setup(self.store, self.config)
@@ -264,6 +273,13 @@ class Platform:
 
         running.on_stop(self._running_features.stop)
         await self._running_features.start(*self.services.in_every_replica)
+
+    async def _lock_database(self) -> None:
+        """A second zkdash would close the first one's alerts, or record and send everything again."""
+        lock = lock_database(database_file(self.config.store.url), wait_s=PREDECESSOR_TIMEOUT_S)
+        held = ExitStack()
+        await asyncio.to_thread(held.enter_context, lock)
+        self._running_services.on_stop(lambda: asyncio.to_thread(held.close))
 
     async def _restore_discovered_names(self) -> None:
         self.config = await restore_discovered_names(self.config, self.store)

@@ -40,6 +40,15 @@ def test_port_in_use_is_reported(zkdash: MakeProcess) -> None:
         assert line.startswith(f"can't listen on {address}: the address is already in use; choose another address")
 
 
+def test_second_zkdash_on_a_database_is_refused_until_the_first_is_killed(zkdash: MakeProcess) -> None:
+    first = zkdash(DEAD).start()
+    second = zkdash(config=f"[store]\nurl = sqlite:///{first.folder}/zkdash.sqlite\n")
+    assert plain_end(second).startswith(f"another zkdash is already using {first.folder}/zkdash.sqlite")
+
+    first.kill9()
+    second.start()
+
+
 @pytest.mark.parametrize(
     ("url", "expected"),
     [

@@ -65,10 +65,10 @@ async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, h
         async with running_site(tmp_path, "a") as site:
             with pytest.raises(StartError) as refused:
                 await server_of(site, ("127.0.0.1", 0), (host, port))
-    assert (
-        str(refused.value)
-        == f"can't listen on {host}:{port}: {why}; choose another address with --listen or [web] listen"
-    )
+    advice = "choose another address with --listen or [web] listen"
+    if "in use" in why:
+        advice += ", unless a zkdash there already monitors these clusters"
+    assert str(refused.value) == f"can't listen on {host}:{port}: {why}; {advice}"
 
 
 async def test_second_port_that_setup_has_saved_may_be_in_use(tmp_path, monkeypatch):

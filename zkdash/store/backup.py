@@ -21,6 +21,7 @@ from zkdash.common.files import copy_owner_and_mode
 from zkdash.common.progress import Progress
 from zkdash.store import async_url
 from zkdash.store.errors import explain_error
+from zkdash.store.lock import DatabaseInUse, lock_database
 from zkdash.store.postgresql_restore import TABLES_OF_EVERY_RELEASE
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
@@ -98,8 +99,13 @@ def restore(backup: Path, database: Path) -> RestoreReport:
 
     try:
         database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder:
+        with (
+            lock_database(database),
+            tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder,
+        ):
             return _restore_via_temporary_file(Path(folder, "new"), backup, database)
+    except DatabaseInUse:
+        raise StartError(f"{database} is in use: stop zkdash, and restore the backup again") from None
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't restore {database}: {error}") from error
 
@@ -112,7 +118,6 @@ def _restore_via_temporary_file(new_file: Path, backup: Path, database: Path) ->
 
     with closing(_connect(new_file, "rw")) as restored, restored:
         if is_readable:
-            _check_replaceable(database)  # zkdash may have started while the backup was copied
             with closing(_connect(database, "ro")) as replaced:
                 access = keep_revocations(restored, replaced)
         else:
@@ -136,10 +141,10 @@ def _check_replaceable(database: Path) -> bool:
             if tables - {"alembic_version"} and not tables >= TABLES_OF_EVERY_RELEASE:
                 raise StartError(f"{database} is not a zkdash database: check [store] url, or move that file away")
             connection.execute("PRAGMA journal_mode = WAL")
-            connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
+            connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as any program has it open
     except sqlite3.OperationalError as error:
         if "locked" in str(error):
-            raise StartError(f"{database} is in use: stop zkdash, and restore the backup again") from None
+            raise StartError(f"{database} is in use by another program: stop that, and try again") from None
         raise
     except sqlite3.DatabaseError:
         return False

@@ -138,7 +138,10 @@ class WebServer(Service):
             listener = await listen(server, self._limits, host, port, https)
         except OSError as error:
             reason = f"can't listen on {server_name(host, port)}: {explain_listen_error(error, port)}"
-            raise StartError(f"{reason}; choose another address with --listen or [web] listen") from None
+            advice = "choose another address with --listen or [web] listen"
+            if error.errno == errno.EADDRINUSE:
+                advice += ", unless a zkdash there already monitors these clusters"
+            raise StartError(f"{reason}; {advice}") from None
         if https is not None:
             self._https_ports.update(each.getsockname()[1] for each in listener.sockets)
         return listener

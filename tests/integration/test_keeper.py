@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -97,6 +99,25 @@ async def test_keeper_without_a_leader_is_left_though_it_keeps_the_connection(ke
 
         keeper.has_leader = True
         await until(lambda: isinstance(signals[-1], Connected))
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("pings", [True, False])
+async def test_reads_from_a_follower_keep_the_session_only_with_pings(keeper: Keeper, pings: bool) -> None:
+    timeout_s = 1.5
+    keeper.role = "follower"
+    keeper.min_session_timeout_ms = 0
+    signals: list[Signal] = []
+    async with reading(keeper.address, signals=signals, session_timeout_s=timeout_s) as client:
+        if not pings:
+            client.connection._heartbeat.stop()
+        ends_at = time.monotonic() + 1.3 * timeout_s
+        with contextlib.suppress(ConnectionLoss):
+            while time.monotonic() < ends_at and len(signals) == 1:
+                await client.get_async("/")
+                await asyncio.sleep(0.05)
+
+        assert signals[1:2] == ([] if pings else [Dropped("closed by server")])
 
 
 async def test_features_stay_unknown_if_keeper_has_no_leader_when_they_are_tried(keeper: Keeper) -> None:

@@ -20,7 +20,7 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
 
     def ping() -> None:
         pings.append(time.monotonic())
-        beat.note_request_sent()
+        beat.note_ping_sent()
 
     beat = Heartbeat(ping, reported.set_result, asyncio.get_running_loop())
     began = time.monotonic()
@@ -56,7 +56,7 @@ async def test_data_that_waited_while_zkdash_was_paused_does_not_end_the_silence
 
 async def test_reply_that_the_session_has_expired_does_not_end_the_silence() -> None:
     """It comes through a new connection, a while after zkdash was paused."""
-    beat = Heartbeat(lambda: beat.note_request_sent(), lambda _: None, asyncio.get_running_loop())
+    beat = Heartbeat(lambda: beat.note_ping_sent(), lambda _: None, asyncio.get_running_loop())
     beat.start(1.2)
     time.sleep(1.3)  # noqa: ASYNC251 - the process is paused
     await asyncio.sleep(0.01)

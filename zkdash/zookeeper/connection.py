@@ -663,10 +663,11 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     def _send(self, xid: int, request: Any, result: Any) -> None:
         if self._frames is not None:
             self._frames.send_request(xid, request)
-        if request is not PingInstance:
+        if request is PingInstance:
+            self._heartbeat.note_ping_sent()
+        else:
             self.client._pending.append((request, result, xid))
         self._backlog.note_request(self._loop.time())
-        self._heartbeat.note_request_sent()
 
     def _take_next_xid(self) -> int:
         self._xid = (self._xid % MAX_XID) + 1
@@ -694,8 +695,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
 
 class Heartbeat:
-    """Calls `ping` if no request was sent for a third of the session timeout, and `on_silence` if nothing was received
-    for two thirds of it.
+    """Calls `ping` every third of the session timeout, and `on_silence` if nothing was received for two thirds of it.
+
+    Reads don't replace a ping: a ClickHouse Keeper follower serves them alone, and its leader would end the session.
     """
 
     def __init__(
@@ -740,8 +742,7 @@ class Heartbeat:
         """Return the time since data was last received, including time when zkdash was paused."""
         return self._loop.time() - self._certainly_received_at
 
-    def note_request_sent(self) -> None:
-        """Delay the next ping, because any request serves the same purpose."""
+    def note_ping_sent(self) -> None:
         self._sent_at = self._loop.time()
 
     def _compute_next_ping_time(self) -> float:

@@ -328,7 +328,7 @@ class ClusterContainer(ZooKeeperContainer):
     def _check_path(self) -> None:
         """Check now and then regularly, while connected, whether the configured path exists.
 
-        This works without read permission. It replaces a ping, so it causes no further requests.
+        This works without read permission.
         """
         if self._next_path_check is not None:
             self._next_path_check.cancel()

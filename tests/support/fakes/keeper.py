@@ -1,6 +1,7 @@
 """A stand-in for one ClickHouse Keeper: a proxy that makes a ZooKeeper server speak as Keeper's source says it does.
 
 Sources: KeeperTCPHandler.cpp, KeeperDispatcher.cpp, KeeperStorageImpl.cpp and ZooKeeperCommon.cpp of ClickHouse.
+That a follower's reads don't keep a session alive is from ClickHouse's issue 111102.
 The znodes and their stats remain ZooKeeper's, so Keeper's `pzxid`, `cversion` and /keeper aren't simulated.
 """
 
@@ -81,8 +82,10 @@ class Keeper(Proxy):
             async with connected_to(host, int(port)) as (far_reader, far_writer):
                 if length not in HANDSHAKE_LENGTHS:
                     writer.write(await self._answer_word(head, far_reader, far_writer))
-                elif await self._shake_hands(await reader.readexactly(length), writer, far_reader, far_writer):
-                    await self._serve_session(reader, writer, far_reader, far_writer)
+                elif timeout_ms := await self._shake_hands(
+                    await reader.readexactly(length), writer, far_reader, far_writer
+                ):
+                    await self._serve_session(reader, writer, far_reader, far_writer, timeout_ms / 1000)
         with contextlib.suppress(OSError):
             await writer.wait_closed()
 
@@ -114,17 +117,17 @@ class Keeper(Proxy):
         writer: asyncio.StreamWriter,
         far_reader: asyncio.StreamReader,
         far_writer: asyncio.StreamWriter,
-    ) -> bool:
-        """Open a new session, whichever session and zxid the client names. Return whether there is one."""
+    ) -> int | None:
+        """Open a new session, whichever session and zxid the client names. Return its timeout (ms) if there is one."""
         timeout_ms = max(INT.unpack_from(request, 12)[0], self.min_session_timeout_ms)
         no_password = INT.pack(16) + bytes(16)
         if not self.has_leader:
             _send(writer, struct.pack("!iiq", REJECTION, timeout_ms, -1) + no_password)
-            return False
+            return None
 
         _send(far_writer, struct.pack("!iqiq", 0, 0, timeout_ms, 0) + no_password + b"\0")
         _send(writer, (await _receive(far_reader))[:16] + no_password)
-        return True
+        return timeout_ms
 
     async def _serve_session(
         self,
@@ -132,10 +135,11 @@ class Keeper(Proxy):
         writer: asyncio.StreamWriter,
         far_reader: asyncio.StreamReader,
         far_writer: asyncio.StreamWriter,
+        timeout_s: float,
     ) -> None:
         request_by_xid: dict[int, Request] = {}
         pumps = [
-            asyncio.create_task(self._pass_requests(reader, far_writer, request_by_xid)),
+            asyncio.create_task(self._pass_requests(reader, far_writer, request_by_xid, timeout_s)),
             asyncio.create_task(self._pass_replies(far_reader, writer, request_by_xid)),
         ]
         self._clients.add(writer)
@@ -149,14 +153,27 @@ class Keeper(Proxy):
             await asyncio.gather(*pumps, return_exceptions=True)
 
     async def _pass_requests(
-        self, reader: asyncio.StreamReader, far_writer: asyncio.StreamWriter, request_by_xid: dict[int, Request]
+        self,
+        reader: asyncio.StreamReader,
+        far_writer: asyncio.StreamWriter,
+        request_by_xid: dict[int, Request],
+        timeout_s: float,
     ) -> None:
+        """Hang up if the leader doesn't hear of the session in time. The others serve reads without telling it."""
+        loop = asyncio.get_running_loop()
+        expires_at = loop.time() + timeout_s
         while True:
-            frame = await _receive(reader)
+            try:
+                async with asyncio.timeout_at(expires_at):
+                    frame = await _receive(reader)
+            except TimeoutError:
+                return
             xid, opcode = struct.unpack_from("!ii", frame)
             request = self._parse_request(opcode, Fields(frame, 8))
             if request is None:
                 return
+            if opcode in THROUGH_LEADER or self.role in ("leader", "standalone"):
+                expires_at = loop.time() + timeout_s
             self._packet_count += 1
             request_by_xid[xid] = request
             _send(far_writer, frame)

@@ -10,10 +10,8 @@
 groups:
   - name: zkdash
     rules:
-      # The state is also LOST while zkdash first connects, which ends after the session timeout at the latest.
       - alert: ZooKeeperClusterLost
         expr: zkdash_cluster_state{state="LOST"} == 1
-          unless ignoring (state, level) zkdash_cluster_status{level="connecting"} == 1
           unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         labels: {severity: critical}
         annotations:

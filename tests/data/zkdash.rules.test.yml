@@ -92,9 +92,9 @@ tests:
   - interval: 15s
     name: a start is no loss, unless the cluster never responds, and doesn't hide what another replica sees
     input_series:
-      - {series: 'zkdash_cluster_state{cluster="fine",state="LOST",instance="a"}', values: '1 0'}
+      - {series: 'zkdash_cluster_state{cluster="fine",state="LOST",instance="a"}', values: '0 0'}
       - {series: 'zkdash_cluster_status{cluster="fine",level="connecting",instance="a"}', values: '1 0'}
-      - {series: 'zkdash_cluster_state{cluster="dead",state="LOST",instance="a"}', values: '1 1'}
+      - {series: 'zkdash_cluster_state{cluster="dead",state="LOST",instance="a"}', values: '0 1'}
       - {series: 'zkdash_cluster_status{cluster="dead",level="connecting",instance="a"}', values: '1 0'}
       - {series: 'zkdash_cluster_state{cluster="dead",state="LOST",instance="b"}', values: '1 1'}
       - {series: 'zkdash_cluster_status{cluster="dead",level="connecting",instance="b"}', values: '0 0'}

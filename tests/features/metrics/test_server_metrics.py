@@ -139,7 +139,8 @@ async def test_start_can_be_told_from_a_loss(site: Site) -> None:
     site[cluster].time_out()
     never_connected = await samples(site)
 
-    assert starting["zkdash_cluster_state", cluster, "LOST"] == 1
+    assert [starting["zkdash_cluster_state", cluster, state] for state in ("CONNECTED", "SUSPENDED", "LOST")] == [0] * 3
+    assert never_connected["zkdash_cluster_state", cluster, "LOST"] == 1
     assert starting["zkdash_cluster_status", cluster, "connecting"] == 1
     assert never_connected["zkdash_cluster_status", cluster, "connecting"] == 0
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from zkdash.common.events import State
+from zkdash.common.events import Cause, State
 from zkdash.common.files import read_toml
 from zkdash.common.tags import to_label_name
 from zkdash.ensemble.samples import Sample, ServerRole
@@ -71,8 +71,9 @@ def build_state_families(clusters: Sequence[ClusterFacts]) -> Iterator[Metric]:
     """Yield the state of each cluster, and since when it's in that state."""
     is_in_state = {}
     for cluster in clusters:
+        is_known = cluster.status.cause not in (Cause.STARTING, Cause.STOPPED)  # LOST would claim an outage
         for state in State:
-            is_in_state[cluster.name, state] = state is cluster.status.state
+            is_in_state[cluster.name, state] = is_known and state is cluster.status.state
     yield build_family("zkdash_cluster_state", is_in_state)
 
     since_s = {(cluster.name,): cluster.status.since / 1000 for cluster in clusters}

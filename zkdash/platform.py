@@ -15,7 +15,9 @@ from aiohttp import web
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
 from zkdash.access.sign_in_setup import finish_setup
+from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.heartbeat import Heartbeat
+from zkdash.alerts.incidents import NEW_ADDRESSES_REASON
 from zkdash.alerts.service import AlertService
 from zkdash.alerts.tracker import Condition
 from zkdash.apps.memory import KEEP_UNSEEN_DAYS, ApplicationMemory
@@ -47,6 +49,8 @@ from zkdash.replicas.service import ReplicaService
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.replicas.zones import get_local_cluster_state
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
+from zkdash.rules.firing import RuleKey
+from zkdash.rules.rule import CauseGroup
 from zkdash.rules.service import ServerRules
 from zkdash.status.blindness import BlindPeriods
 from zkdash.status.outage_log import OutageLog
@@ -58,8 +62,10 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.lock import lock_database
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row, to_row
+from zkdash.timeline.events import Event
 from zkdash.timeline.renames import RenameNotice, RetiredHistory
 from zkdash.timeline.service import EventService
+from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
 
@@ -114,6 +120,7 @@ class Platform:
         )
         self._add_features(features)
         HOUSEKEEPING.subscribe(bus, self._forget_removed_clusters)
+        EVENT_RECORDED.subscribe(bus, self._end_rules_about_former_servers)
 
     def _get_config(self) -> Config:
         return self.config
@@ -405,6 +412,16 @@ class Platform:
         replicas_are_stable = time.monotonic() - self._replicas_changed_at > RESTART_GRACE_S
         if self.store.is_sqlite or replicas_are_stable or at_once:
             self.alerts.watch_only(cluster.name for cluster in self.config.clusters)
+
+    def _end_rules_about_former_servers(self, _message: str, event: Event) -> None:
+        """The health of other servers is no recovery. What is also true of those fires anew."""
+
+        def explain(key: RuleKey) -> str:
+            rule, _subject = key
+            return NEW_ADDRESSES_REASON if get_cause_name(rule) == CauseGroup.OUTAGE else ""
+
+        if event.has_new_addresses:
+            self.server_rules.tracker.end_unwatched(event.cluster, explain)
 
     def _forget_removed_clusters(self, _message: str) -> None:
         """This waits for the night, because a cluster's last events are only saved after its removal."""

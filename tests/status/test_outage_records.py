@@ -22,7 +22,7 @@ from tests.support.builders.event_logs import (
     resolves,
     site_after,
 )
-from tests.support.builders.observations import notice
+from tests.support.builders.observations import connected, notice
 from tests.support.fakes.broken_store import failing_commits
 from tests.support.until import until
 from tests.support.website.site import config_of, running_site
@@ -35,6 +35,8 @@ from zkdash.status.uptime import Period, subtract_periods
 from zkdash.store.outages import OutageFilter
 from zkdash.zookeeper.states import AuthFailed, NoAnswer, Started, Stopped, TimeoutPassed
 
+NEVER_CONNECTED = notice("a", Cause.NEVER_CONNECTED)
+MOVED = {60: START_WITH_NEW_ADDRESSES, 61: connected("a"), 90: KILLED}
 CASES = {
     "nothing": (one_run({}), ["down 0 of 100"]),
     "reconnect": (one_run({10: DROP, 15: SAME_SESSION}), ["Disconnect 10-15", "down 0 of 100"]),
@@ -89,9 +91,29 @@ CASES = {
     "other servers are down after a restart": (
         [
             START | LOSS | {31: KILLED},
-            {60: START_WITH_NEW_ADDRESSES, 70: notice("a", Cause.NEVER_CONNECTED), 90: KILLED},
+            {60: START_WITH_NEW_ADDRESSES, 70: NEVER_CONNECTED, 90: KILLED},
         ],
         ["Unreachable 10-31 or longer", "Unreachable 60-90 or longer", "down 30 of 30"],
+    ),
+    "typo that is corrected": (
+        [{0: Started(), 10: TimeoutPassed(), 30: KILLED}, MOVED],
+        ["Not monitored 0-30 or longer", "down 0 of 29"],
+    ),
+    "typo in the addresses of a cluster that has worked": (
+        [START | {5: KILLED}, {10: START_WITH_NEW_ADDRESSES, 20: NEVER_CONNECTED, 30: KILLED}, MOVED],
+        ["Not monitored 10-30 or longer", "down 0 of 29"],
+    ),
+    "servers that have worked are replaced": (
+        [START | {5: KILLED}, {10: Started(), 20: TimeoutPassed(), 30: KILLED}, MOVED],
+        ["Unreachable 10-30 or longer", "down 0 of 29"],
+    ),
+    "servers that had worked before another move are replaced": (
+        [
+            START | {5: KILLED},
+            {10: replace(START_WITH_NEW_ADDRESSES, subject="zk1:2181"), 20: NEVER_CONNECTED, 30: KILLED},
+            MOVED,
+        ],
+        ["Unreachable 10-30 or longer", "down 0 of 29"],
     ),
     "back after a restart": (
         [START | LOSS | {31: KILLED}, {59: Started(), 60: NEW_SESSION, 90: Stopped()}],
@@ -108,7 +130,9 @@ async def test_records_are_derived_from_an_existing_log(tmp_path, case):
         assert await describe_history(site) == expected
 
 
-@pytest.mark.parametrize("case", ["loss with its rules", "still down after a restart", "back after a restart"])
+@pytest.mark.parametrize(
+    "case", ["loss with its rules", "still down after a restart", "back after a restart", "typo that is corrected"]
+)
 async def test_records_are_continued_from_the_store_after_each_event(tmp_path, store_url, monkeypatch, case):
     monkeypatch.setattr(recorder, "EVENTS_PER_STEP", 1)
     runs, expected = CASES[case]

@@ -111,6 +111,9 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
     cluster = event.cluster
     newest_first = await sources.events.find(clusters=[cluster], since=since, until=until, limit=MAX_EVIDENCE_EVENTS)
     changes = await sources.server_states.between(cluster, since, until)
+    if transitions[0].has_new_addresses:  # what was seen of the former servers proves nothing about these
+        changes = [change for change in changes if change.at >= evidence.start]
+        newest_first = [each for each in newest_first if each.id >= transitions[0].id and not each.is_unwatched]
     status = sources.ensemble.latest(cluster)
 
     # Only a server that has served reports an uptime.
@@ -137,7 +140,7 @@ async def read_outage_transitions(events: EventService, event: Event) -> list[Ev
     """Return the transitions of the outage that an event belongs to, oldest first.
 
     They start with the one that ended CONNECTED, or with the start of watching, and end with the next CONNECTED. A
-    restart of zkdash meanwhile doesn't end it.
+    restart of zkdash meanwhile doesn't end it, but new addresses do.
     """
     if event.kind is not EventKind.STATE:
         transition = None if event.about is None else await events.get(event.about)
@@ -175,6 +178,8 @@ def _take_back_to_disconnect(newest_first: Sequence[Event]) -> list[Event]:
         if stopped_while_connected or event.to_state is State.CONNECTED:
             break
         transitions.insert(0, event)
+        if event.has_new_addresses:
+            break
     return transitions
 
 
@@ -184,6 +189,8 @@ def _take_until_reconnect(oldest_first: Sequence[Event]) -> list[Event]:
     for event in oldest_first:
         if event.kind is not EventKind.STATE:
             continue
+        if event.has_new_addresses:
+            break
         transitions.append(event)
         if event.to_state is State.CONNECTED:
             break

@@ -138,6 +138,11 @@ class Outage:
         return self.title if self.application_title else self.title.lower()
 
     @property
+    def is_proven(self) -> bool:
+        """Whether the servers' votes have proven it."""
+        return self.name not in ("", UNREACHABLE)
+
+    @property
     def is_only_unreachable(self) -> bool:
         """Whether nothing proves that other clients were affected."""
         if self.name:

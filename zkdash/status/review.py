@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
+from zkdash.common.events import Cause
 from zkdash.common.spans import MINUTE_MS
 from zkdash.rules.rule import CauseGroup, Impact
 from zkdash.status.dating import date_outage
@@ -18,10 +19,12 @@ from zkdash.status.outages import UNREACHABLE, Outage
 from zkdash.status.rows import outage_from_row
 from zkdash.status.story import FaultLocation, Story, explain_outage, list_past_failures
 from zkdash.status.tracker import TrackedOutage
+from zkdash.store import events as event_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import FOREVER
+from zkdash.timeline.events import Event
 
 SETTLING_TIME_MS = MINUTE_MS
 """How long after an outage probes may still change its explanation."""
@@ -99,6 +102,9 @@ async def _apply_evidence(sources: Sources, tracked: TrackedOutage, now: int) ->
 
     watched_until = outage.end_as_of(now) if outage.is_unwatched else now
     event = await sources.events.get(tracked.session_event_id)
+    if event is not None and await _was_at_wrong_addresses(sources, outage, event):
+        cause = "zkdash never had a session at the configured addresses, which were then replaced."
+        return replace(outage, is_own_fault=True, fault=FaultLocation.UNKNOWN, cause=cause, reasons=())
     evidence = None if event is None else await read_own_evidence(sources, event, watched_until)
     if evidence is None:
         return outage
@@ -133,12 +139,22 @@ async def _apply_evidence(sources: Sources, tracked: TrackedOutage, now: int) ->
     )
 
 
+async def _was_at_wrong_addresses(sources: Sources, outage: Outage, session_event: Event) -> bool:
+    if session_event.cause is not Cause.STARTING or not (outage.is_unwatched or outage.is_continued):
+        return False
+    return await sources.store.read(
+        event_rows.were_replaced_without_session,
+        session_event.cluster,
+        start_id=session_event.id,
+        addresses=session_event.subject.split(", "),
+    )
+
+
 def _choose_name(outage: Outage, story: Story) -> str:
     """Keep the first name that the votes have proven: a restart of zkdash, or of a server, doesn't rename an outage."""
     if story.whose is FaultLocation.LINK and story.failure is not None:
         return UNREACHABLE  # the servers have refuted the votes
-    is_proven = outage.name not in ("", UNREACHABLE)
-    return outage.name if is_proven else story.proven_outage or UNREACHABLE
+    return outage.name if outage.is_proven else story.proven_outage or UNREACHABLE
 
 
 async def _began_in_maintenance(sources: Sources, outage: Outage) -> bool:

@@ -17,7 +17,7 @@ from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.words import as_sentence
 from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import Impact
-from zkdash.status.outages import UNREACHABLE, Outage
+from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
 from zkdash.timeline.events import Event
@@ -179,7 +179,7 @@ class OutageTracker:
             run_id=run_id,
             started_at=transition.at,
             is_connecting=is_starting,
-            has_new_addresses=is_starting and bool(transition.reason),
+            has_new_addresses=transition.has_new_addresses,
         )
         self._watch_by_cluster[watch.cluster] = watch
         self.changed_watches[watch.event_id] = watch
@@ -332,7 +332,7 @@ def _merge(tracked: TrackedOutage, addition: TrackedOutage) -> None:
     tracked.unseen_since = None
     if not old.is_continuation:
         tracked.outage = replace(old, started_at=min(old.started_at, new.started_at))
-    if new.name and old.name in ("", UNREACHABLE):
+    if new.name and not old.is_proven:
         tracked.outage = replace(tracked.outage, name=new.name)
     if _rank(new) >= _rank(old):
         tracked.session_event_id = tracked.session_event_id or addition.session_event_id

@@ -173,6 +173,25 @@ async def find_last_addresses(connection: Connection, clusters: Collection[str])
     return {cluster: addresses for cluster, addresses in rows}
 
 
+async def were_replaced_without_session(
+    connection: Connection, cluster: str, start_id: int, addresses: Collection[str]
+) -> bool:
+    """Return whether the addresses of a start event have been replaced, and zkdash never had a session with them."""
+    is_transition = (events.c.cluster == cluster) & (events.c.kind == "state")
+    is_move = is_transition & (events.c.cause == "starting") & (events.c.reason != "")
+    next_move_id = await connection.scalar(select(func.min(events.c.id)).where(is_move, events.c.id > start_id))
+    if next_move_id is None:
+        return False
+    last_move_id = await connection.scalar(select(func.max(events.c.id)).where(is_move, events.c.id <= start_id))
+
+    # A transition names a server only if there was a session. It may be one that an SRV record has led to.
+    was_at_these_addresses = (events.c.id > (last_move_id or 0)) | events.c.server.in_(addresses)
+    sessions = select(events.c.id).where(
+        is_transition, events.c.server.is_not(None), events.c.id < next_move_id, was_at_these_addresses
+    )
+    return await connection.scalar(sessions.limit(1)) is None
+
+
 async def read_recorded_state(
     connection: Connection, clusters: Collection[str]
 ) -> tuple[Row | None, list[Row], list[Row]]:

@@ -37,6 +37,11 @@ class Event(Observation):
         return Sentence.from_json(self.reason_phrases).is_unwatched
 
     @property
+    def has_new_addresses(self) -> bool:
+        """Whether zkdash starts to watch a cluster that has none of its earlier addresses any more."""
+        return self.cause is Cause.STARTING and bool(self.reason)
+
+    @property
     def proven_outage(self) -> ProvenOutage | None:
         """The outage that a rule has fired for, or whose end it reports."""
         return read_proven_outage(self.reason_phrases)

@@ -80,7 +80,7 @@ async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> Non
 
     assert values["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 3
     assert values["zkdash_transitions_total", "reconnected", "a", "CONNECTED"] == 3
-    assert values["zkdash_transitions_total", "starting", "b", "LOST"] == 1
+    assert ("zkdash_transitions_total", "starting", "b", "LOST") not in values
 
 
 @pytest.mark.parametrize("sight", [{"checked_since": 1}, {"has_only_counts": True}], ids=["sessions", "counts"])
@@ -120,7 +120,7 @@ async def test_cluster_removed_by_a_reload_has_no_metrics(own_site: Site) -> Non
     assert not [key for key in await samples(own_site) if "a" in key[1:]]
 
     own_site.add(config_of("a"))
-    assert (await samples(own_site))["zkdash_transitions_total", "starting", "a", "LOST"] == 1
+    assert (await samples(own_site))["zkdash_transitions_total", "connected", "a", "CONNECTED"] == 0
 
 
 @READS

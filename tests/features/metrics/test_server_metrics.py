@@ -144,6 +144,10 @@ async def test_start_can_be_told_from_a_loss(site: Site) -> None:
     assert starting["zkdash_cluster_status", cluster, "connecting"] == 1
     assert never_connected["zkdash_cluster_status", cluster, "connecting"] == 0
 
+    await site.settled()
+    site.add(config_of(cluster))
+    assert (await samples(site))["zkdash_cluster_state", cluster, "LOST"] == 1, "connecting anew ends no outage"
+
 
 @READS
 async def test_status_and_impact_follow_the_cluster(site: Site, cluster: str) -> None:

@@ -67,11 +67,15 @@ def build_status_families(condition_by_cluster: Mapping[str, ClusterCondition]) 
     yield build_family("zkdash_cluster_impact", has_impact)
 
 
-def build_state_families(clusters: Sequence[ClusterFacts]) -> Iterator[Metric]:
+def build_state_families(
+    clusters: Sequence[ClusterFacts], condition_by_cluster: Mapping[str, ClusterCondition]
+) -> Iterator[Metric]:
     """Yield the state of each cluster, and since when it's in that state."""
     is_in_state = {}
     for cluster in clusters:
-        is_known = cluster.status.cause not in (Cause.STARTING, Cause.STOPPED)  # LOST would claim an outage
+        # While zkdash connects, LOST would claim an outage. But a restart of zkdash doesn't end one either.
+        is_in_outage = condition_by_cluster[cluster.name].impact is Impact.UNAVAILABLE
+        is_known = is_in_outage or cluster.status.cause not in (Cause.STARTING, Cause.STOPPED)
         for state in State:
             is_in_state[cluster.name, state] = is_known and state is cluster.status.state
     yield build_family("zkdash_cluster_state", is_in_state)

@@ -121,8 +121,9 @@ class Metrics(SitePart, Collector):
         """Return the metrics of these clusters and their servers."""
         included = set(names)
         clusters = [cluster for cluster in self._dashboard.clusters if cluster.name in included]
-        yield from build_status_families({name: self._dashboard.status.get(name) for name in names})
-        yield from build_state_families(clusters)
+        condition_by_cluster = {name: self._dashboard.status.get(name) for name in names}
+        yield from build_status_families(condition_by_cluster)
+        yield from build_state_families(clusters, condition_by_cluster)
         yield build_tag_family(clusters)
 
         # Each counter begins at 0, because increase() doesn't see the first value of a series.
@@ -172,7 +173,9 @@ class Metrics(SitePart, Collector):
 
     def _on_state_changed(self, _message: str, cluster: ClusterFacts) -> None:
         observation = cluster.observation
-        if observation is not None and observation.to_state is not None:
+        if observation is None or observation.cause in (Cause.STARTING, Cause.STOPPED):
+            return  # the start and the end of watching are no losses
+        if observation.to_state is not None:
             self._transition_counts[cluster.name, observation.to_state, observation.cause] += 1
 
     def _on_lost_sessions(self, _message: str, cluster: str, counts_by_kind: Mapping[str, int]) -> None:

@@ -75,7 +75,7 @@ def test_disconnect_that_becomes_an_outage_while_zkdash_restarts_is_one_record()
 def test_upkeep_of_the_first_path_as_servers_freeze_does_not_delay_the_record(upkeep):
     outcome = play_and_judge(write("freeze 1 2", 0.5, upkeep, 25, "start 1 2", 15, paths=2, words=("srvr",)))
     (record,) = list_records(outcome, path=2)
-    assert record["span"].length == pytest.approx(26, abs=3)
+    assert record["span"].start == pytest.approx(WARM_UP_S, abs=3)
 
 
 def test_server_that_was_restarted_behind_a_closed_tunnel_is_blamed():

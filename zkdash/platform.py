@@ -34,6 +34,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.config.edits import ConfigEdits
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
@@ -298,11 +299,15 @@ class Platform:
         try:
             restarts = await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
             servers = await self.server_states.find_servers_that_served()
+            ongoing = await self.outages.find_ongoing()
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
         current_name = self.renames.get_current_name
         self.ensemble.earlier_restarts = {current_name(name): times for name, times in restarts.items()}
         self.ensemble.earlier_servers = {current_name(name): names for name, names in servers.items()}
+        self.ensemble.earlier_outages = {
+            current_name(outage.cluster): ProvenOutage(outage.name) for outage in ongoing if outage.is_proven
+        }
 
     async def _join_replicas(self) -> None:
         """Become the active replica, or stand by if another one is."""

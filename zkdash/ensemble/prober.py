@@ -26,6 +26,7 @@ from zkdash.common.tasks import cancel
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
 from zkdash.ensemble.extra_rounds import EXTRA_ROUND_GAP_S, MAX_EXTRA_ROUNDS, RoundBudget
 from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.identity import Endpoint, ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
@@ -46,7 +47,7 @@ from zkdash.ensemble.samples import (
 )
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.ensemble.verdict import EnsembleStatus, Health, account_for_stuck_writes, assess_ensemble
-from zkdash.zookeeper.addresses import Address
+from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.admin import FailureReason, Members
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.members import is_local_only, parse_dynamic_config
@@ -437,6 +438,14 @@ class EnsembleProber:
             return False  # the last round wasn't healthy, or something has changed the status since
         previous_samples = self.status.samples
         return all(serves_as_before(previous_samples.get(name), sample) for name, sample in samples.items())
+
+    def continue_outage(self, outage: ProvenOutage) -> None:
+        """Before the first round, take over what had proven an outage before zkdash was restarted."""
+        configured = {server_name(host, port) for host, port in self.clusters[0].config.servers}
+        if not self.earlier_servers or not configured.issuperset(self.earlier_servers):
+            return  # servers that zkdash no longer knows of may be serving
+        self._answered_at_by_server = dict.fromkeys(self.earlier_servers, now_ms())
+        self._was_standalone = outage is not ProvenOutage.NO_QUORUM and len(configured) == 1
 
     def _count_earlier_servers_as_reached(self, probes: Sequence[Probe]) -> None:
         """Go on missing a server that failed before zkdash was restarted."""

@@ -24,6 +24,7 @@ from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
 from zkdash.config.alerts import is_proof_wanted
 from zkdash.ensemble.extra_rounds import RoundBudget
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.offline import (
     MAX_LOOP_DELAY_S,
     ON_TIME_LOOP_DELAY_S,
@@ -77,6 +78,8 @@ class EnsembleService(Service):
         """Recent restarts of servers, recorded before zkdash started: cluster -> server -> UTC ms."""
         self.earlier_servers: Mapping[str, Collection[str]] = {}
         """The servers of each cluster that were seen serving before zkdash started."""
+        self.earlier_outages: dict[str, ProvenOutage] = {}
+        """The outages that were going on when zkdash last stopped, by cluster. Each is removed when probes begin."""
         self.offline = ""
         """Why zkdash can't judge the clusters, such as being offline or overloaded. Empty if it can."""
         self._clusters = clusters
@@ -164,6 +167,9 @@ class EnsembleService(Service):
         prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
         prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
         prober.earlier_servers = {name for each in clusters for name in self.earlier_servers.get(each.name, ())}
+        for cluster in clusters:
+            if outage := self.earlier_outages.pop(cluster.name, None):
+                prober.continue_outage(outage)
         return prober
 
     def _on_suspended(self, _message: str, cluster: ClusterFacts) -> None:

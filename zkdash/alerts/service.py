@@ -12,6 +12,7 @@ from functools import partial
 
 from zkdash.alerts.cluster_status import DescribeStatus
 from zkdash.alerts.confirmed_losses import ConfirmedLosses
+from zkdash.alerts.coverage import Coverage, find_coverage
 from zkdash.alerts.current_alerts import CurrentAlerts
 from zkdash.alerts.database_outage import DatabaseOutageReporter
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
@@ -99,6 +100,7 @@ class AlertService(AlertQueries, Service):
         self._now = now
         self._confirmed_losses = ConfirmedLosses(bus, ensemble, on_confirmed=self._on_loss_confirmed, now=now)
 
+        self._coverage: Coverage | None = None
         self._unpublished_incidents: list[Incident] = []
         """Those that the last transaction of events has changed, until it's committed."""
         self._next_check_at = math.inf
@@ -292,6 +294,14 @@ class AlertService(AlertQueries, Service):
     def settings(self) -> AlertSettings:
         """The settings used to create and send alerts."""
         return self._dispatcher.settings
+
+    @property
+    def coverage(self) -> Coverage:
+        """Which clusters have no route, and which routes have no cluster."""
+        config = self._config()
+        if self._coverage is None or self._coverage.config is not config:
+            self._coverage = find_coverage(config)
+        return self._coverage
 
     @property
     def is_sending(self) -> bool:

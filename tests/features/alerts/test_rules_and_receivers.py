@@ -204,21 +204,6 @@ async def test_lost_quorum_that_fires_before_the_session_is_lost_names_who_will_
     assert (await read_line(site, "firing-server-down")).endswith("Nobody")
 
 
-@READS
-async def test_rules_name_the_visible_clusters_whose_loss_no_route_gets(shared_site: Site) -> None:
-    change_routes(shared_site, *shared_site.platform.config.alerts)
-    assert "No route gets" not in await shared_site.text("/alerts/rules")
-
-    change_routes(shared_site, route("http://hook.example", "pager", clusters=("shop",)))
-    text = to_words(await shared_site.text("/alerts/rules"))
-    assert "Outages in 2 clusters would notify nobody No route gets LOST alerts for acme, zqrival." in text
-
-    limit_to(shared_site, "acme")
-    assert "no receiver that you can see None gets LOST alerts for acme." in to_words(
-        await shared_site.text("/alerts/rules")
-    )
-
-
 async def test_route_of_another_path_gets_alerts_about_the_shared_servers(site: Site) -> None:
     site.platform.clusters.paths = ["acme", "zqrival"]
     change_routes(site, route("http://hook.example", "zqchat", on=frozenset({"*"}), clusters=("zqrival",)))

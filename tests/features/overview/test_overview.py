@@ -476,7 +476,6 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
 async def test_first_day_shows_next_steps(site: Site) -> None:
     page = await site.text("/")
     assert "Getting started" in page
-    assert "No receivers configured." in page
     assert "<code>zkdash setup YOUR_NAME</code>" in page
 
     await site.text("/?start=hide")

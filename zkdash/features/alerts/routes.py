@@ -62,7 +62,7 @@ async def show_route(request: web.Request) -> web.Response:
     if preview_parameters and not form.problems and not is_live_update():
         preview = await compute_preview(visible, form, request.app[PREVIEW_LOCK])
 
-    receiver = await read_receiver(visible.alerts, route)
+    receiver = await read_receiver(visible, route)
     last = receiver.last_attempted
     log = await read_delivery_list(
         visible.alerts,

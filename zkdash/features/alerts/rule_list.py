@@ -27,7 +27,6 @@ from zkdash.common.priority import in_slices
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import SESSION_LOSS_RULES, AlertConfig, AlertingConfig
-from zkdash.config.effects import list_clusters_without_route_for_lost
 from zkdash.config.route_words import describe_route_after_name
 from zkdash.config.rules import (
     ZNODE_RULE,
@@ -47,6 +46,7 @@ from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove, format_amount
 from zkdash.rules.rule import IncidentType, Rule
 from zkdash.web.components.open_alerts import is_silenced, list_open_alerts
+from zkdash.web.components.unheard import build_unheard_notice
 from zkdash.web.core.elements import render_again
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -165,7 +165,7 @@ async def list_rules(request: web.Request) -> web.Response:
         rules=rows,
         groups=_group_by_receivers(rows),
         cluster_count=len(clusters),
-        lost_in_silence=_list_clusters_with_unheard_outages(visible),
+        unheard=build_unheard_notice(request),
         may_hide_rules=not visible.permissions.sees_everything,
         may_hide_routes=may_hide_routes,
         only_route=only_route,
@@ -189,18 +189,6 @@ def _rank_by_importance(row: RuleRow) -> tuple[int, int]:
     if row.rule in _MOST_IMPORTANT_RULES:
         return severity_rank, _MOST_IMPORTANT_RULES.index(row.rule)
     return severity_rank, len(_MOST_IMPORTANT_RULES)
-
-
-def _list_clusters_with_unheard_outages(visible: Visible) -> list[str]:
-    """An outage goes to the routes of every path of its ensemble."""
-    if not visible.policy.receivers:
-        return []
-    unheard = set(list_clusters_without_route_for_lost(visible.unfiltered.config))
-    return [
-        name
-        for name in visible.clusters.names()
-        if name in unheard and unheard.issuperset(visible.clusters.clusters_on_same_ensemble(name))
-    ]
 
 
 class RuleList:

@@ -30,6 +30,7 @@ from zkdash.web.components.maintenance import list_upcoming_maintenance
 from zkdash.web.components.numbers import LATENCY, Numbers, compute_numbers, list_serving_samples
 from zkdash.web.components.outage import format_heading
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
+from zkdash.web.components.unheard import build_unheard_notice
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.elements import FIGURES_INTERVAL_S, render_again
 from zkdash.web.core.failures import read_or_none
@@ -107,6 +108,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         windows=stored.availability,
         window_words=WINDOW_WORDS,
         applications=render_applications_section(dashboard.apps.latest(cluster.name), cluster),
+        unheard=build_unheard_notice(request, cluster.name),
         warnings=await render_slot(request, CLUSTER_WARNINGS, cluster),
         sections=await render_slot(request, CLUSTER_PAGE, cluster),
     )

@@ -27,6 +27,7 @@ from zkdash.web.components.cluster_form import ClusterForm, build_form_variables
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.components.page_filter import PageFilter, narrow_by_tag, parse_page_filter
+from zkdash.web.components.unheard import HIDDEN_COOKIE, add_to_hidden_keys, build_unheard_notice, read_hidden_keys
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
 from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
@@ -77,6 +78,7 @@ class PageKey(NamedTuple):
     grouping: Grouping | None
     rail: Hashable
     shows_getting_started: bool
+    hidden_unheard: frozenset[str]
     encoding: str
 
 
@@ -183,6 +185,7 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
         grouping=grouping,
         rail=(read_pinned_and_recent_clusters(request), request.get(RAIL_VIEWS, ())),
         shows_getting_started=_shows_getting_started(request, viewer),
+        hidden_unheard=read_hidden_keys(request),
         encoding=encoding,
     )
 
@@ -200,10 +203,10 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
 
 
 async def show_frame_updates(request: web.Request) -> web.Response:
-    """GET /frame?pinned=&recent=&group=&awaited=&cluster=: what changes in the frame of a page.
+    """GET /frame?pinned=&recent=&group=&awaited=&cluster=&unheard=&hidden=&on_receivers=: what changes in a frame.
 
     `pinned` and `recent` are the clusters in its sidebar, `awaited` is the one that an error page waits for, and
-    `cluster` the one whose status is in its bar.
+    `cluster` the one whose status is in its bar. The others are for the notice about clusters that notify nobody.
     """
     pinned_names = request.query.getall("pinned", [])
     pinned = tuple(dict.fromkeys(pinned_names))
@@ -219,7 +222,18 @@ async def show_frame_updates(request: web.Request) -> web.Response:
         rail_grouping=grouping,
         awaited=cluster_awaited_by_error_page,
         cluster_in_bar=request.query.get("cluster", ""),
+        unheard=build_unheard_notice(request, request.query["unheard"]) if "unheard" in request.query else None,
+        is_on_receivers="on_receivers" in request.query,
     )
+
+
+async def hide_unheard(request: web.Request) -> web.Response:
+    """POST /hide-unheard (keys, back): stop warning this browser that these clusters notify nobody."""
+    form = await read_form(request, ("keys", "back"))
+    response = web.Response(status=303, headers={"Location": find_form_page_url(request, form, url_for("/"))})
+    keys = add_to_hidden_keys(request, form["keys"])
+    response.set_cookie(HIDDEN_COOKIE, keys, max_age=COOKIE_MAX_AGE_S, path=url_for("/"), httponly=True, samesite="Lax")
+    return response
 
 
 async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
@@ -325,7 +339,7 @@ def _build_template_variables(
         "filter_text": filter_text,
         "limited_clusters": board.getting_started.list_with_disabled_commands(viewer) if shows_getting_started else [],
         "shows_getting_started": shows_getting_started,
-        "alert_routes": config.alerts,
+        "unheard": build_unheard_notice(request),
         "requires_sign_in": config.access.sign_in != "none",
         "is_restart_due": request.app[ZKDASH].config_edits.is_restart_due_for_sign_in,
         "state_filter": state_filter,

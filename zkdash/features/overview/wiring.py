@@ -35,6 +35,7 @@ def setup(app: App) -> None:
     site.add_resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
     site.add_to_team_views(TeamViewPart.STATUS, "/", "/frame")
     site.add_action("/acknowledge", pages.acknowledge_clusters)
+    site.add_action("/hide-unheard", pages.hide_unheard, RequiredRole.VIEWER)
     site.add_action("/reload", reloading.reload_configuration)
 
     menus.add(

@@ -209,7 +209,7 @@ async def test_route_of_another_path_gets_alerts_about_the_shared_servers(site: 
     change_routes(site, route("http://hook.example", "zqchat", on=frozenset({"*"}), clusters=("zqrival",)))
     await fire(site, "acme", "heap", Severity.WARNING)
 
-    assert "No route gets LOST alerts for shop." in to_words(await site.text("/alerts/rules"))
+    assert "Outages in shop would notify nobody" in to_words(await site.text("/alerts/rules"))
     assert (await read_line(site, "firing-heap")).endswith("Notifies zqchat")
     assert (await read_rule(site, "rule-heap")).endswith("zqchat 1 of 2 clusters")
     assert (await read_line(site, "rule-znode-lease")).endswith("Nobody")
@@ -260,6 +260,10 @@ async def test_receiver_page_says_in_words_what_it_is_notified_of(shared_site: S
 async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
     site: Site, there: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    async def read_verdict() -> tuple[str, bool]:
+        page = await site.text("/alerts/receivers")
+        return to_words(re.search('id="receivers-verdict".*?<h2.*?>(.*?)</h2>', page, re.DOTALL)[1]), "(failing)" in page
+
     assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
 
     site["acme"].connect()
@@ -267,9 +271,13 @@ async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
     await until(lambda: site.platform.heartbeat.accepted_at)
     assert (await read_row(site, "/alerts/receivers", "heartbeat")).startswith("OK Heartbeat")
 
+    assert await read_verdict() == ("No failing receivers", False)
     site.platform.heartbeat.error = "refused"
+    assert await read_verdict() == ("The heartbeat is failing", True)
+
     site.platform.reload_trouble = "paths = /secrets/zq"
     monkeypatch.setattr(type(site.platform.alerts), "failing_since", {"pager": now_ms()})
+    assert await read_verdict() == ("1 of 2 receivers is failing, and the heartbeat is failing", True)
     site.platform.access = door = Door(site.platform.access)
     for denied_path, is_shown in (("/secrets", True), ("/", False)):
         grants = {Grant("all", Role.ADMIN), Grant("no", None, clusters=("acme",), paths=(denied_path,))}
@@ -279,8 +287,10 @@ async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
             assert (f'id="{element}"' in page) == is_shown, element
         assert "/secrets" not in page
 
+    monkeypatch.undo()
     limit_to(site, "acme")
     assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
+    assert await read_verdict() == ("No failing receivers", False)
 
 
 @READS

@@ -24,7 +24,7 @@ from zkdash.common.words import listed
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_failing_receivers
-from zkdash.features.alerts.tabs import Tabs, read_tabs
+from zkdash.features.alerts.tabs import Tabs, has_failing_receiver, read_tabs
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.wording import name_problem
 from zkdash.store.incidents import IncidentFilter
@@ -242,7 +242,7 @@ async def _read_overview(visible: Visible, required: PageFilter) -> _Overview:
         tabs=await read_tabs(visible, problems),
         active=sorted(rows[: len(active)], key=lambda row: row.is_silenced),
         resolved=rows[len(active) :],
-        receivers=await read_failing_receivers(visible.alerts),
+        receivers=await read_failing_receivers(visible),
     )
 
 
@@ -250,7 +250,7 @@ def _recall_overview(visible: Visible, required: PageFilter) -> _Overview:
     """Return the open incidents when the database can't be read."""
     incidents = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
     groups = group_open_alerts(incidents, visible)
-    tabs = Tabs(bool(visible.alerts.list_failing_routes()), problem_count=len(groups))
+    tabs = Tabs(has_failing_receiver(visible), problem_count=len(groups))
     active = _keep_matching_active(visible, groups, required)
     return _Overview(tabs, [_build_row(visible, group, None) for group in active])
 

@@ -30,7 +30,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.team_view import TeamViewPart
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
 
-_ALERT_TOPICS = INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED, EVENT_RECORDED
+_ALERT_TOPICS = INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED, EVENT_RECORDED, HEARTBEAT_CHANGED
 _LIVE_UPDATES = Live((*_ALERT_TOPICS, VERDICT_CHANGED, STATUS_CHANGED, CLUSTERS_CHANGED, *STATE_TOPICS))
 
 
@@ -51,7 +51,7 @@ def setup(app: App) -> None:
 
     site.add_page("/alerts/rules", rule_list.list_rules, live=_LIVE_UPDATES)
 
-    site.add_page("/alerts/receivers", receivers.list_receivers, live=Live((*_ALERT_TOPICS, HEARTBEAT_CHANGED, CLUSTERS_CHANGED)))
+    site.add_page("/alerts/receivers", receivers.list_receivers, live=Live((*_ALERT_TOPICS, CLUSTERS_CHANGED)))
     site.add_page("/alerts/receivers/new", receiver_editor.show_form, RequiredRole.OPERATOR)
     site.add_action("/alerts/receivers/new", receiver_editor.submit_form)
     site.add_page("/alerts/routes/{route}/edit", receiver_editor.show_form, RequiredRole.OPERATOR)

@@ -262,7 +262,9 @@ async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
 ) -> None:
     async def read_verdict() -> tuple[str, bool]:
         page = await site.text("/alerts/receivers")
-        return to_words(re.search('id="receivers-verdict".*?<h2.*?>(.*?)</h2>', page, re.DOTALL)[1]), "(failing)" in page
+        return to_words(
+            re.search('id="receivers-verdict".*?<h2.*?>(.*?)</h2>', page, re.DOTALL)[1]
+        ), "(failing)" in page
 
     assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
 

@@ -439,7 +439,7 @@ async def test_a_clusters_page_has_the_facts_of_its_session(site: Site) -> None:
     assert "zk1.example:2181" in page
     assert "10 s negotiated" in page
     assert 'href="/clusters/a" aria-current="page"' in page
-    assert '"/live?page=%2Fframe&amp;page=%2Fclusters%2Fa"' in page
+    assert '"/live?page=%2Fframe%3Funheard%3Da&amp;page=%2Fclusters%2Fa"' in page
 
 
 @pytest.mark.parametrize("cause", list(Cause))

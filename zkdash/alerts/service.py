@@ -55,6 +55,8 @@ from zkdash.timeline.service import EventService
 from zkdash.zookeeper.facts import ClusterFacts, Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
+_MAX_WAIT_FOR_ROUTES_S = 5.0
+
 
 class AlertService(AlertQueries, Service):
     """Connects the steps from event to message.
@@ -101,6 +103,7 @@ class AlertService(AlertQueries, Service):
         self._confirmed_losses = ConfirmedLosses(bus, ensemble, on_confirmed=self._on_loss_confirmed, now=now)
 
         self._coverage: Coverage | None = None
+        self._routes_are_reconciled = asyncio.Event()
         self._unpublished_incidents: list[Incident] = []
         """Those that the last transaction of events has changed, until it's committed."""
         self._next_check_at = math.inf
@@ -124,7 +127,8 @@ class AlertService(AlertQueries, Service):
             on_rule_handed_over=on_rule_handed_over,
             on_delivery_dropped=self._on_delivery_changed,
             on_delivery_revived=self._on_delivery_revived,
-            on_routes_reconciled=self._sender.set_routes,
+            on_route_renamed=self._on_route_renamed,
+            on_routes_reconciled=self._on_routes_reconciled,
             has_unsaved_events=lambda: events.is_catching_up,
             now=now,
             later=later,
@@ -249,9 +253,27 @@ class AlertService(AlertQueries, Service):
             closes_unwatched=False,
         )
 
+        if routes != self.settings.routes:
+            self._routes_are_reconciled.clear()
         self._dispatcher.configure(settings)
         self._sender.expect_routes(routes)
         self._refresher.set_routes(routes)
+
+    async def wait_for_routes(self) -> None:
+        """Wait until the deliveries have followed the last change of the routes, but only for a few seconds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_MAX_WAIT_FOR_ROUTES_S):
+                await self._routes_are_reconciled.wait()
+
+    def _on_routes_reconciled(self, routes: tuple[AlertConfig, ...]) -> None:
+        self._sender.set_routes(routes)
+        if all(route in routes for route in self.settings.routes):  # else they have changed again
+            self._routes_are_reconciled.set()
+
+    def _on_route_renamed(self, name: str, new_name: str) -> None:
+        self.delivery_stats.rename_route(name, new_name)
+        self._live_store.request_refresh()
+        self._bus.publish(DELIVERY_CHANGED, None)
 
     def recheck(self, _message: str = "") -> None:
         """Check everything again that is scheduled or shown.

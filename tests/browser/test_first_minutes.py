@@ -25,7 +25,6 @@ def add_receiver(page, url):
     page.get_by_role("link", name="Add a receiver").click()
     page.get_by_label("URL", exact=True).fill(url)
     page.get_by_role("button", name="Send test").click()
-    page.get_by_role("button", name="Run hook").click()
     expect(page.locator("#receiver-result")).to_contain_text("The webhook accepted the test.")
     page.get_by_role("button", name="Save receiver").click()
     expect(page.get_by_role("link", name="Add receiver")).to_be_visible()

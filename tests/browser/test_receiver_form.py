@@ -49,10 +49,6 @@ def test_form_follows_its_url_and_keeps_what_is_typed(zkdash, page, sink):
     expect(name).to_have_value("ops")
 
     page.get_by_role("button", name="Send test", exact=True).click()
-    expect(result).to_contain_text("Run ops now?")
-    assert len(sink.hits) == 1
-    page.keyboard.press("Tab")
-    page.keyboard.press("Enter")
     expect(result).to_contain_text("The webhook accepted the test.")
     page.get_by_role("button", name="Copy as configuration").click()
     expect(page.locator("#receiver-lines pre")).to_have_text("[alert:ops] url = URL")

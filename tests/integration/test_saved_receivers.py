@@ -51,12 +51,10 @@ def test_receiver_is_tested_saved_renamed_and_removed(zkdash, old):
     url = f"{old.url}/t0ken-in-url"
     assert "Add your first receiver" in dash.get("/alerts/receivers").text
 
-    assert "Run hook now?" in submit(dash, NEW, "test", url=url, name="hook").text
-    assert old.hits == []
     old.answer(401)
-    assert re.search("rejected the test.*401.*Next step", submit(dash, NEW, "run-hook", url=url).text, re.DOTALL)
+    assert re.search("rejected the test.*401.*Next step", submit(dash, NEW, "test", url=url).text, re.DOTALL)
     old.answer(204)
-    result = submit(dash, NEW, "run-hook", url=url, secret="sign-s3cret", name="hook").text
+    result = submit(dash, NEW, "test", url=url, secret="sign-s3cret", name="hook").text
     assert re.search("accepted the test.*204 No Content in.*cluster.lost", result, re.DOTALL)
     assert old.hits[-1].is_signed_with(b"sign-s3cret")
     assert [(hit.json()["type"], hit.json()["data"].get("cluster")) for hit in old.hits] == [("test", None)] * 2
@@ -70,23 +68,44 @@ def test_receiver_is_tested_saved_renamed_and_removed(zkdash, old):
     assert re.search("OK.*LOST and anything critical.*Test, .*Edit", dash.get("/alerts/receivers").text, re.DOTALL)
     stamp = read_stamp(dash)
     pages = [dash.get(path).text for path in (EDIT, "/alerts/receivers", "/alerts/routes/hook")]
-    pages += [submit(dash, EDIT, action, stamp=stamp).text for action in ("check", "replace", "copy", "run-hook")]
+    pages += [submit(dash, EDIT, action, stamp=stamp).text for action in ("check", "replace", "copy", "test")]
     assert not re.search("t0ken|s3cret", repr([pages, dash.log, read_audit_log(dash)]))
     assert "your last receiver" in pages[0]
 
     assert submit(dash, EDIT, "save", stamp=stamp, send="lost").status == 303
-    for action in ("save", "run-hook", "remove"):
+    for action in ("save", "test", "remove"):
         assert "after you opened this form" in submit(dash, EDIT, action, stamp=stamp).text
 
     warned = {"stamp": read_stamp(dash), "name": "ops", "choose": "pattern", "pattern": "prdo"}
     assert "Save anyway" in submit(dash, EDIT, "save", **warned).text
     assert submit(dash, EDIT, "save-anyway", **warned).status == 303
     assert dash.get(EDIT).status == 404
+    assert re.search('id="route-ops".*No clusters.*Test, ', dash.get("/alerts/receivers").text, re.DOTALL)
 
     renamed = "/alerts/routes/ops/edit"
     stamp = re.search('name="stamp" value="([^"]+)"', dash.get(renamed).text)[1]
     assert submit(dash, renamed, "remove", stamp=stamp).status == 303
     assert "Add your first receiver" in dash.get("/alerts/receivers").text
+
+
+def test_health_is_that_of_the_last_test_in_the_form_and_follows_a_rename(zkdash, old, new):
+    def read_health():
+        rows = re.findall('id="route-([^"]+)".*?</svg>([^<]+)', dash.get("/alerts/receivers").text, re.DOTALL)
+        return dict(rows)
+
+    dash = zkdash(config=SAVING).start()
+    old.answer(500)
+    for action in ("test", "save"):
+        submit(dash, NEW, action, url=old.url, name="hook")
+    assert read_health() == {"hook": "Failing"}
+
+    submit(dash, EDIT, "save", stamp=read_stamp(dash), name="ops")
+    submit(dash, NEW, "save", url=new.url, name="hook")
+    assert read_health() == {"ops": "Failing", "hook": "Untested"}
+
+    submit(dash, EDIT, "test", stamp=read_stamp(dash))
+    assert read_health() == {"ops": "Failing", "hook": "OK"}
+    assert (len(old.hits), len(new.hits)) == (1, 1)
 
 
 def test_new_url_gets_neither_the_stored_secret_nor_the_old_url(zkdash, old, new):
@@ -95,7 +114,7 @@ def test_new_url_gets_neither_the_stored_secret_nor_the_old_url(zkdash, old, new
     submit(dash, NEW, "save", url=f"{old.url}/t0ken-in-url", secret="sign-s3cret", name="hook")
     dash.wait_for(lambda: old.hits, 30, "the alert, which stays queued")
 
-    for action in ("run-hook", "save", "save-anyway"):
+    for action in ("test", "save", "save-anyway"):
         refusal = submit(dash, EDIT, action, stamp=read_stamp(dash), url=new.url)
         assert (refusal.status, "enter this again" in refusal.text) == (400, True)
     assert new.hits == []
@@ -118,8 +137,8 @@ def test_list_names_files_and_unused_receivers_which_can_be_corrected(zkdash, ol
     assert re.search("sink.*zkdash.conf.*Saved, but not in use.*hook.*kind of URL.*Edit", page, re.DOTALL)
     assert "s3cret" not in page + dash.get(EDIT).text
     assert dash.get("/alerts/routes/sink/edit").status == 404
-    assert submit(dash, "/alerts/routes/sink/edit", "run-hook").status == 400
-    assert submit(dash, NEW, "run-hook", url=f"workflows://127.0.0.1:1/a/b?template={saved_file}").status == 400
+    assert submit(dash, "/alerts/routes/sink/edit", "test").status == 400
+    assert submit(dash, NEW, "test", url=f"workflows://127.0.0.1:1/a/b?template={saved_file}").status == 400
 
     assert submit(dash, EDIT, "save", stamp=read_stamp(dash), url=old.url).status == 303
     assert "not in use" not in dash.get("/alerts/receivers").text
@@ -130,7 +149,7 @@ def test_without_saving_the_lines_to_copy_stay_and_nothing_is_sent(zkdash, old):
 
     assert re.search(r"\[alert:team\].*save_in_browser", dash.get("/alerts/receivers").text, re.DOTALL)
     assert dash.get(NEW).headers["location"] == "/alerts/receivers"
-    assert [submit(dash, NEW, action, url=old.url).status for action in ("check", "run-hook", "save")] == [403] * 3
+    assert [submit(dash, NEW, action, url=old.url).status for action in ("check", "test", "save")] == [403] * 3
     assert old.hits == []
 
 

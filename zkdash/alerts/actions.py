@@ -121,16 +121,15 @@ async def queue_test_message(
     return delivery
 
 
-async def add_accepted_test(connection: Connection, test: Delivery, attempt: Attempt) -> Delivery:
-    """Store a test that has been sent without the queue."""
+async def add_attempted_test(connection: Connection, test: Delivery, attempt: Attempt) -> Delivery:
+    """Store a test that has been sent without the queue, and is SENT or FAILED."""
     delivery = replace(
         test,
         number=await delivery_rows.find_next_number(connection),
-        state=DeliveryState.SENT,
         tries=1,
         last_status=attempt.status,
         last_error=attempt.error,
-        sent_at=attempt.at + attempt.took_ms,
+        sent_at=attempt.at + attempt.took_ms if test.state is DeliveryState.SENT else None,
         retry_not_before=0,
     )
     await delivery_rows.add(connection, [delivery.row])

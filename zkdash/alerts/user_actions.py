@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from zkdash.alerts.actions import (
     Acknowledgement,
-    add_accepted_test,
+    add_attempted_test,
     queue_test_message,
     queue_weekly_message,
     resend_delivery,
@@ -146,11 +146,11 @@ class AlertActions:
         self._on_delivery_created(delivery)
         return delivery
 
-    async def record_accepted_test(self, test: Delivery, attempt: Attempt) -> None:
-        """Add a test to the delivery log that a receiver accepted before it was saved."""
-        delivery = await self._live_store.write(add_accepted_test, test, attempt)
-        self._on_delivery_created(delivery)
+    async def record_attempted_test(self, test: Delivery, attempt: Attempt) -> None:
+        """Add a test to the delivery log that was sent from a receiver's form."""
+        delivery = await self._live_store.write(add_attempted_test, test, attempt)
         self._delivery_stats.record_outcome(delivery)
+        self._on_delivery_created(delivery)
 
     async def send_weekly(self, route: str, at: int, *, title: str, text: str, path: str) -> None:
         """Queue a message about all clusters, unless the route has got one in the calendar week of `at` (UTC ms).

@@ -128,7 +128,7 @@ document.addEventListener("change", ({ target }) => {
 
 document.addEventListener("submit", (event) => {
   const { target: form, submitter } = event;
-  if (form.id !== "receiver-form" || !["test", "run-hook", "copy"].includes(submitter?.value)) return;
+  if (form.id !== "receiver-form" || !["test", "copy"].includes(submitter?.value)) return;
   event.preventDefault();
   (submitter.value === "copy" ? copyLines(form) : sendTest(form, submitter.value)).catch(showFailure);
 });

@@ -14,7 +14,7 @@ from zkdash.config import load
 from zkdash.config.saving import Edit, Refused, try_edit
 from zkdash.features.alerts import receiver_editor
 from zkdash.features.alerts.receiver_form import ReceiverForm, recognise
-from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, AcceptedTests, ReceiverTest
+from zkdash.features.alerts.receiver_tests import UNSAVED_TESTS, ReceiverTest, UnsavedTests
 from zkdash.web.core import ZKDASH
 
 HOOK = "https://ada:s3cret@hooks.example.com/s3cret?key=s3cret"
@@ -129,48 +129,47 @@ def test_stored_url_is_not_shown_beside_a_new_one_nor_in_parts_if_its_section_is
     assert ReceiverForm.for_saved(no_url, "hook").masked_url == "••••••••"
 
 
-def test_accepted_test_only_counts_for_the_receiver_that_got_it(config):
+def test_unsaved_test_only_counts_for_the_receiver_that_got_it(config):
     tested, other = add(add(config), "other", url="https://other.example.com").alerts
-    tests = AcceptedTests()
+    tests = UnsavedTests()
     tests.note(ReceiverTest(tested, delivery(message()), SendResult(200), took_ms=1))
 
     assert tests.take(other) is None
     assert tests.take(tested)
 
 
-@pytest.fixture
-def editor_config(monkeypatch, config):
-    """The editor tries edits beside the receiver "hook", and returns what it would render."""
-    saved = add(config)
-    monkeypatch.setattr(receiver_editor, "try_out", AsyncMock(side_effect=lambda _, edit: try_edit(saved, edit)))
-    monkeypatch.setattr(receiver_editor, "_send_test", AsyncMock(side_effect=lambda _, route: route.name))
-    monkeypatch.setattr(receiver_editor, "_render", AsyncMock(side_effect=lambda *_, **shown: shown))
-    return saved
+@pytest.mark.parametrize(("is_saved_meanwhile", "recorded"), [(True, ["new"]), (False, [])])
+async def test_running_test_counts_for_a_receiver_that_is_saved_meanwhile(
+    monkeypatch, config, is_saved_meanwhile, recorded
+):
+    before = add(config)
+    after = add(before, "new")  # with the URL of "hook"
+    dashboard = Mock(config=before, alerts=AsyncMock())
 
+    async def run_test(route, *_):
+        dashboard.config = after if is_saved_meanwhile else before
+        return ReceiverTest(route, delivery(message()), SendResult(200), took_ms=1)
 
-@pytest.mark.parametrize(
-    ("url", "action", "shown"),
-    [
-        ("https://other.example.com", "test", {"asks_to_run": True}),
-        ("https://other.example.com", "run-hook", {"test": "new"}),
-        ("https://discord.com/api/webhooks/1/s3cret", "test", {"test": "new"}),
-    ],
-)
-async def test_form_tests_its_own_receiver_and_only_asks_first_for_a_webhook(editor_config, url, action, shown):
-    form = fill(ReceiverForm.for_new(editor_config), url=url, name="new")
-    assert await receiver_editor._act(None, form, action) == shown
+    monkeypatch.setattr(receiver_editor, "run_test", run_test)
+    for name, double in (("write_audit_entry", AsyncMock()), ("require_person", Mock()), ("forms", Mock())):
+        monkeypatch.setattr(receiver_editor, name, double)
+    request = Mock(app={ZKDASH: dashboard, UNSAVED_TESTS: UnsavedTests()})
+
+    await receiver_editor._send_test(request, SimpleNamespace(name="new", old_name=""), after.alerts[-1])
+
+    assert [call.args[0].route for call in dashboard.alerts.actions.record_attempted_test.await_args_list] == recorded
 
 
 @pytest.mark.parametrize(("name", "old_name", "is_recorded"), [("new", "", True), ("hook", "hook", False)])
 async def test_earlier_test_only_counts_for_a_receiver_that_was_not_in_use(config, name, old_name, is_recorded):
     before = add(add(config, "first", url="https://first.example.com"))
     after = add(before, "new")  # with the URL of "hook"
-    tests, record = AcceptedTests(), AsyncMock()
+    tests, record = UnsavedTests(), AsyncMock()
     tests.note(ReceiverTest(after.alerts[-1], delivery(message()), SendResult(200), took_ms=1))
-    dashboard = Mock(config=after, **{"alerts.actions.record_accepted_test": record})
+    dashboard = Mock(config=after, **{"alerts.actions.record_attempted_test": record})
     form = SimpleNamespace(name=name, old_name=old_name, config=before)
 
-    await receiver_editor._record_earlier_test(Mock(app={ZKDASH: dashboard, ACCEPTED_TESTS: tests}), form)
+    await receiver_editor._record_earlier_test(Mock(app={ZKDASH: dashboard, UNSAVED_TESTS: tests}), form)
 
     assert [call.args[0].route for call in record.await_args_list] == [name] * is_recorded
 

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from zkdash.config.alerts import ALERT_PREFIX, DEFAULT_TYPE, AlertConfig
+from zkdash.config.alerts import ALERT_PREFIX, AlertConfig
 from zkdash.config.saving import Edit, Refused
 from zkdash.features.alerts.receiver_form import FIELDS, ReceiverForm, recognise
-from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, ReceiverTest, run_test
+from zkdash.features.alerts.receiver_tests import UNSAVED_TESTS, ReceiverTest, run_test
 from zkdash.features.alerts.routes import require_route
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
@@ -64,13 +64,13 @@ async def _act(request: web.Request, form: ReceiverForm, action: str) -> web.Res
             return await _render(request, replace(form, recognition=None, problems={}))
         case "copy":
             return await _render(request, form, lines=form.to_text())
-        case "test" | "run-hook":
+        case "test":
             route = await _try_route(request, form.to_edit())
-            if route.type == DEFAULT_TYPE and action == "test":  # nothing says yet what the webhook does
-                return await _render(request, form, asks_to_run=True)
-            return await _render(request, form, test=await _send_test(request, route))
+            # It counts even if the browser leaves, as it does after a quick click on Save receiver.
+            return await _render(request, form, test=await asyncio.shield(_send_test(request, form, route)))
         case "save" | "save-anyway":
             await save(request, form.to_edit(despite_warnings=action == "save-anyway"))
+            await request.app[ZKDASH].alerts.wait_for_routes()
             await _record_earlier_test(request, form)
             return forms.redirect(url_for("/alerts/receivers"), "receiver-saved")
         case "remove" if form.old_name:
@@ -96,22 +96,32 @@ async def _try_route(request: web.Request, edit: Edit) -> AlertConfig:
     return next(route for route in trial.config.alerts if ALERT_PREFIX + route.name == edit.section)
 
 
-async def _send_test(request: web.Request, route: AlertConfig) -> ReceiverTest:
+async def _send_test(request: web.Request, form: ReceiverForm, route: AlertConfig) -> ReceiverTest:
     by = forms.determine_actor(request, require_person(request), {}, {})
     await write_audit_entry(request, "route-test", f"route {route.name} (unsaved)", by=by)
-    test = await run_test(route, by, request.app[ZKDASH].config)
-    request.app[ACCEPTED_TESTS].note(test)
+    dashboard = request.app[ZKDASH]
+    test = await run_test(route, by, dashboard.config)
+    request.app[UNSAVED_TESTS].note(test)
+
+    for saved in dashboard.config.alerts:  # it's being edited, or has been saved in the meantime
+        if saved.name in (form.old_name, form.name) and saved.settings == route.settings:
+            await dashboard.alerts.wait_for_routes()
+            await _record_test(request, saved)
     return test
 
 
 async def _record_earlier_test(request: web.Request, form: ReceiverForm) -> None:
     """A receiver that was in use before may have failed since its test."""
-    dashboard = request.app[ZKDASH]
-    route = next((route for route in dashboard.config.alerts if route.name == form.name), None)
-    test = route and request.app[ACCEPTED_TESTS].take(route)
-    if test and test.route.settings not in [each.settings for each in form.config.alerts if each.name == form.old_name]:
-        with contextlib.suppress(StoreUnavailable):  # it's saved, and only counts as untested
-            await dashboard.alerts.actions.record_accepted_test(test.delivery, test.to_attempt())
+    settings_before = [route.settings for route in form.config.alerts if route.name == form.old_name]
+    for saved in request.app[ZKDASH].config.alerts:
+        if saved.name == form.name and saved.settings not in settings_before:
+            await _record_test(request, saved)
+
+
+async def _record_test(request: web.Request, saved: AlertConfig) -> None:
+    if test := request.app[UNSAVED_TESTS].take(saved):
+        with contextlib.suppress(StoreUnavailable):  # it only counts as untested
+            await request.app[ZKDASH].alerts.actions.record_attempted_test(test.delivery, test.to_attempt())
 
 
 async def _render(
@@ -120,7 +130,6 @@ async def _render(
     *,
     status: int = 200,
     test: ReceiverTest | None = None,
-    asks_to_run: bool = False,
     lines: str = "",
 ) -> web.Response:
     return render(
@@ -130,6 +139,5 @@ async def _render(
         tabs=await read_tabs(visible_to(request)),
         form=form,
         test=test,
-        asks_to_run=asks_to_run,
         lines=lines,
     )

@@ -10,7 +10,7 @@ from http.client import responses
 
 from aiohttp import web
 
-from zkdash.alerts.deliveries import Attempt, Delivery
+from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
 from zkdash.alerts.roles import get_role
@@ -105,20 +105,20 @@ async def run_test(route: AlertConfig, by: str, config: Config) -> ReceiverTest:
     now, started = now_ms(), time.monotonic()
     delivery = build_test_delivery(route, by, now, config.web.public_url)
     result = await send_test(delivery, route, now, config.clusters)
+    delivery = replace(delivery, state=DeliveryState.FAILED if result.error else DeliveryState.SENT)
     return ReceiverTest(route, delivery, result, took_ms=round((time.monotonic() - started) * 1000))
 
 
-class AcceptedTests:
-    """The latest tests that were accepted, so that a receiver that is then saved doesn't count as untested."""
+class UnsavedTests:
+    """The latest tests that aren't stored yet, so that a receiver that is then saved doesn't count as untested."""
 
     def __init__(self) -> None:
         self._tests: deque[ReceiverTest] = deque(maxlen=_MAX_REMEMBERED_TESTS)
 
     def note(self, test: ReceiverTest) -> None:
-        """A failure makes it forget the receiver's earlier test."""
+        """It replaces the receiver's earlier test."""
         self.take(test.route)
-        if not test.result.error:
-            self._tests.append(test)
+        self._tests.append(test)
 
     def take(self, route: AlertConfig) -> ReceiverTest | None:
         """Forget the test of a route's receiver, and return it under that route's name."""
@@ -129,4 +129,4 @@ class AcceptedTests:
         return replace(test, route=route, delivery=replace(test.delivery, route=route.name))
 
 
-ACCEPTED_TESTS: web.AppKey[AcceptedTests] = web.AppKey("accepted tests")
+UNSAVED_TESTS: web.AppKey[UnsavedTests] = web.AppKey("unsaved tests")

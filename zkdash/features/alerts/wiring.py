@@ -20,7 +20,7 @@ from zkdash.features.alerts import (
     rule_list,
     silences,
 )
-from zkdash.features.alerts.receiver_tests import ACCEPTED_TESTS, AcceptedTests
+from zkdash.features.alerts.receiver_tests import UNSAVED_TESTS, UnsavedTests
 from zkdash.features.alerts.routes import PREVIEW_LOCK
 from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES
 from zkdash.status.topics import STATUS_CHANGED
@@ -37,7 +37,7 @@ _LIVE_UPDATES = Live((*_ALERT_TOPICS, VERDICT_CHANGED, STATUS_CHANGED, CLUSTERS_
 def setup(app: App) -> None:
     site = app.site
     site.provide(PREVIEW_LOCK, asyncio.Lock())
-    site.provide(ACCEPTED_TESTS, AcceptedTests())
+    site.provide(UNSAVED_TESTS, UnsavedTests())
 
     site.add_page("/alerts", incident_lists.show_overview, live=_LIVE_UPDATES, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/alerts/history", incident_lists.show_history, share_link=ShareMode.LIVE_PAGE)

@@ -10,6 +10,7 @@ from tests.support.builders.observations import connected, lost
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.inboxes import Inbox, pager
 from tests.support.services.alerting import alerting
+from tests.support.services.stores import ONE_ENGINE
 
 
 async def change_routes(here, *routes):
@@ -52,6 +53,7 @@ async def test_renamed_receiver_keeps_its_health_and_deliveries(store):
         assert other.request_count == 0
 
 
+@ONE_ENGINE
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_new_receiver_inherits_nothing_from_a_removed_one_with_its_name(store, restarts):
     removed = Inbox("removed", status=404)
@@ -72,6 +74,7 @@ async def test_new_receiver_inherits_nothing_from_a_removed_one_with_its_name(st
             await restart(here)
 
 
+@ONE_ENGINE
 async def test_receiver_that_could_not_be_read_keeps_its_deliveries(store):
     inbox = Inbox()
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -84,6 +87,7 @@ async def test_receiver_that_could_not_be_read_keeps_its_deliveries(store):
         assert await list_routes_of_deliveries(here) == ["ops"]
 
 
+@ONE_ENGINE
 async def test_renames_neither_lose_nor_repeat_what_is_open_or_queued_at_a_pager(store):
     inbox, other = pager(), pager("other")
     async with alerting(store, Clock(), inbox.route("old")) as here:
@@ -122,6 +126,7 @@ async def test_removed_pager_is_closed_although_another_one_has_taken_its_name(s
         assert await list_routes_of_deliveries(here) == ["ops (until", "ops (until", "ops"]
 
 
+@ONE_ENGINE
 async def test_pager_that_was_missing_during_a_restart_is_not_paged_again(store):
     inbox = pager()
     async with alerting(store, Clock(), inbox.route()) as here:

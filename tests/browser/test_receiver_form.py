@@ -34,13 +34,13 @@ def test_form_follows_its_url_and_keeps_what_is_typed(zkdash, page, sink):
     expect(result).to_contain_text("This is a test. No action is needed. A made-up example follows.")
     assert violations(page, "main") == {}
 
-    url.fill(f"{sink.url}s/{'a' * 26}")
+    url.fill("https://inbots.zoom.us/incoming/hook/abc?token=s3cret")
     expect(result).to_be_empty()
-    expect(page.locator("#url-advice")).to_contain_text("This looks like Mattermost")
+    expect(page.locator("#url-advice")).to_contain_text("This looks like Zoom")
     expect(name).to_have_value("webhook")
     name.fill("ops")
     url.fill(sink.url)
-    expect(page.locator("#url-advice")).not_to_contain_text("Mattermost")
+    expect(page.locator("#url-advice")).not_to_contain_text("Zoom")
 
     other = b"url=pagerduty://key@zkdash&name=pager"
     assert request(dash.port, "POST", "/alerts/receivers/new", headers=OUR_FORM, body=other).status == 303

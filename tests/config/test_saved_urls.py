@@ -108,7 +108,8 @@ def test_refusal_says_why_without_repeating_the_url(url, problem):
     ],
 )
 def test_link_local_address_is_refused_in_every_spelling(host):
-    for url in (f"http://{host}/a", f"mmost://{host}?channel=a", f"{MAIL}&smtp={host}", f"mailto://?user=a@{host}"):
+    pasted = f"http://{host}/hooks/{'a1' * 13}"
+    for url in (pasted, f"http://{host}/a", f"mmost://{host}?channel=a", f"{MAIL}&smtp={host}", f"mailto://?user=a@{host}"):
         assert "link-local" in find_url_problem(url), url
 
 

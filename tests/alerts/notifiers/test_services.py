@@ -48,10 +48,21 @@ URLS_OF_THE_MANUAL = URLS | {
     "squadcast": "squadcast://{key}",
     "goalert": "goalerts://goalert.example.com/0a1b2c3d-0000-4000-8000-000000000000",
     "splunk": "splunk://team@{key}",
-    "signl4": "signl4://{key}?action=map",
-    "pagertree": "pagertree://int_0123456789?action=map",
+    "signl4": "signl4://{key}",
+    "pagertree": "pagertree://int_0123456789",
     "alertmanager": "https://alertmanager.example.com\ntype = alertmanager\nverify = no",
     "webhook": f"https://hooks.example.com/zkdash\nsecret = {SECRET}\nverify = no",
+}
+PASTED_URLS = {
+    "mattermost": "https://chat.example.com/hooks/{key}a1",
+    "ntfy": "https://user:{key}@ntfy.example.com/zkdash",
+    "goalert": "https://goalert.example.com/api/v2/generic/incoming?token={key}",
+    "splunk": "https://alert.victorops.com/integrations/generic/20131114/alert/{key}/team",
+    "incidentio": "https://api.incident.io/v2/alert_events/http/SOURCE?token={key}",
+    "firehydrant": "https://signals.firehydrant.com/v1/process/{key}",
+    "squadcast": "https://api.squadcast.com/v2/incidents/api/{key}",
+    "signl4": "https://connect.signl4.com/webhook/{key}",
+    "pagertree": "https://api.pagertree.com/integration/int_0123456789",
 }
 PAGERS = ("pagerduty", "opsgenie", "jira", "ilert")
 Sending = Callable[..., Any]
@@ -175,6 +186,22 @@ async def test_a_test_an_outage_and_its_end_arrive(services, name, sending):
     assert services[name].outcome()["refused"] == []
     (end,) = await shown(services, name)
     assert end.get("state") == "resolved" or "Resolved: orders is connected again" in end["text"]
+
+
+@pytest.mark.parametrize("name", PASTED_URLS, indirect=True)
+async def test_outage_and_its_end_arrive_at_a_pasted_url(services, name, tmp_path):
+    url, ca = PASTED_URLS[name].format(key=KEY), services.environment["REQUESTS_CA_BUNDLE"]
+    (route,) = Configured(tmp_path)(f"[alert:ops]\nurl = {url}\nca = {ca}\n").alerts
+
+    assert (await send(told(DeliveryKind.FIRING, outage("orders")), route, 0)).error == ""
+    (seen,) = await shown(services, name)
+    assert "no connection to orders since" in seen["text"]
+
+    services[name].messages.clear()
+    assert (await send(told(DeliveryKind.RESOLVED, outage("orders", resolved_event_id=8)), route, 0)).error == ""
+    (end,) = await shown(services, name)
+    assert end.get("state") == "resolved" or "Resolved: orders is connected again" in end["text"]
+    assert services[name].refused == []
 
 
 async def test_wrong_key_is_an_error_with_the_reason(services: Services, name: str, sending: Sending) -> None:

@@ -77,9 +77,10 @@ def test_edited_triggers_are_kept_unless_they_equal_a_choice(config, on, choice)
     [
         (HOOK, "https://hooks.example.com/••••••••", "webhook", True),
         ("https://hooks.slack.com/services/T0/B0/s3cret", "https://hooks.slack.com/••••••••", "slack", False),
+        (f"https://chat.example.com/hooks/{'s3' * 13}", "https://chat.example.com/••••••••", "mattermost", False),
         ("pagerduty://s3cret@zkdash", "pagerduty://••••••••", "pagerduty", False),
         ("opsgenie://s3cret", "opsgenie://••••••••", "opsgenie", False),
-        ("mailtos://ada:s3cret@mail.example.com", "mailtos://••••••••", "email", False),
+        ("mailtos://ada:s3cret@mail.example.com?to=ops@example.com", "mailtos://••••••••", "email", False),
         (
             "https://oapi.dingtalk.com/robot/send?access_token=s3",
             "https://oapi.dingtalk.com/••••••••",
@@ -100,18 +101,12 @@ def test_url_is_masked_and_suggests_a_free_name(config, url, masked, name, takes
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("url", "advice"),
-    [
-        (f"https://chat.example.com/hooks/{'a' * 26}", "mmosts://chat.example.com/KEY"),
-        ("https://api.squadcast.com/v2/incidents/api/abc123", "squadcast://"),
-    ],
-)
-def test_pasted_url_is_warned_of_without_advising_an_option_that_the_form_lacks(config, url, advice):
+def test_pasted_url_is_warned_of_without_advising_an_option_that_the_form_lacks(config):
+    url = f"https://inbots.zoom.us/incoming/hook/{'a' * 24}?token=s3cret"
     trial = try_edit(config, Edit("alert:chat", {"url": url}))
     warning = recognise(trial.config.alerts[0]).warning
 
-    assert f"write the URL as {advice}" in warning
+    assert "write the URL as zoom://" in warning
     assert trial.warnings == {"url": warning}
 
 

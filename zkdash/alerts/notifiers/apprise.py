@@ -6,10 +6,10 @@ import asyncio
 import json
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
-from urllib.parse import unquote
+from urllib.parse import unquote, urlsplit
 from urllib.request import getproxies_environment
 
 from zkdash.alerts.deliveries import Delivery
@@ -24,7 +24,7 @@ from zkdash.alerts.notifiers import (
     robots,
     shown_url,
 )
-from zkdash.alerts.notifiers.apprise_attempt import AttemptSettings, notify, run_in_thread
+from zkdash.alerts.notifiers.apprise_attempt import AttemptSettings, notify, run_in_thread, write_bodies
 from zkdash.alerts.notifiers.apprise_library import (
     DISCORD_URL_PATTERN,
     describe_url_format,
@@ -40,6 +40,7 @@ from zkdash.alerts.notifiers.mentions import (
 )
 from zkdash.alerts.notifiers.next_steps import MAIL_HELP, add_next_step
 from zkdash.alerts.notifiers.refusals import Destination, explain_log, extract_reason
+from zkdash.alerts.notifiers.service_urls import PastedUrl
 from zkdash.alerts.notifiers.text import (
     PagerIncident,
 )
@@ -73,9 +74,17 @@ class AppriseSettings(AttemptSettings):
     """Sends the title and text of each message to `url`, an Apprise URL: see its documentation for each service.
 
     Notifiers for a single service are subclasses, which only take the service's details from Apprise.
+
+    With `pasted`, `url` is the one that the service shows, and zkdash posts there with a webhook's `connection`.
     """
 
     timeout_s: float = 30.0
+    pasted: PastedUrl | None = field(default=None, kw_only=True)
+    connection: HttpOptions = field(default_factory=HttpOptions, kw_only=True)
+
+    @property
+    def apprise_url(self) -> str:
+        return self.pasted.format_url if self.pasted else self.url
 
     @property
     def may_need_keyword(self) -> bool:
@@ -84,7 +93,7 @@ class AppriseSettings(AttemptSettings):
 
     def find_mention_parser(self) -> Callable[[str], str] | None:
         """Return what converts a word of the option `mention` to the service's syntax; None if it can't mention."""
-        service = parse_apprise_url(self.url)
+        service = parse_apprise_url(self.apprise_url)
         match get_service_name(service):
             case "Slack" if service.mode not in ("workflow", "trigger"):
                 return parse_slack_mention
@@ -95,13 +104,17 @@ class AppriseSettings(AttemptSettings):
     @property
     def can_resolve_incidents(self) -> bool:
         """Whether the service opens an incident for each thread, and resolves it."""
-        return is_url_of_pager(self.url)
+        return is_url_of_pager(self.apprise_url)
 
     def shown(self) -> str:
         return shown_url(self.url) if self.url.startswith("http") else f"{self.url.partition(':')[0]}://(hidden)"
 
     def secrets(self) -> Secrets:
         """Return every part of the URL, because Apprise's URLs may have a token in place of the host."""
+        if self.pasted:
+            last_segment = urlsplit(self.url).path.rstrip("/").rpartition("/")[2]  # ntfy's topic may be short
+            return self.connection.secrets([self.url], [last_segment])
+
         robot = robots.find_robot(self.url)
         url = robots.to_apprise_url(robot, self.url) if robot else self.url  # its refusals use words of its URL
         parts = re.split(r"[:/?&=@,;]+", url.partition(":")[2])
@@ -111,6 +124,8 @@ class AppriseSettings(AttemptSettings):
         return Secrets([self.url, after_scheme, *find_secrets_in_url(_remove_square_brackets(url)), *parts])
 
     def list_first_hops(self) -> list[str]:
+        if self.pasted:
+            return [self.connection.find_first_hop(self.url)]
         if "all" in getproxies_environment():
             return []  # Apprise follows all_proxy for some services only
         return [find_proxy(url) or url for url in self.list_service_urls()]
@@ -130,9 +145,29 @@ class AppriseSettings(AttemptSettings):
 
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Make one attempt."""
+        if self.pasted:
+            return await self._send_to_pasted_url(self.pasted, delivery, message, now)
+
         send = partial(self._send_with_apprise, delivery, message, now)
         robot = robots.find_robot(self.url)
         return await (robots.send_to_robot(robot, self.url, send) if robot else send())
+
+    async def _send_to_pasted_url(
+        self, pasted: PastedUrl, delivery: Delivery, message: Message, now: int
+    ) -> SendResult:
+        written = await asyncio.to_thread(write_bodies, pasted.format_url, delivery, message, now)
+        bodies_by_thread = {incident.thread: bodies for incident, bodies in written}
+        headers = {name.title(): value for name, value in self.connection.headers}
+
+        async def post_incident(incident: PagerIncident) -> SendResult:
+            result = SendResult(error="Apprise wrote no message")
+            for body in bodies_by_thread[incident.thread]:
+                result = await self._post_body(self.connection, pasted.endpoint, headers, body, now)
+                if result.error:
+                    break
+            return result
+
+        return await self.send_incidents(delivery, [incident for incident, _bodies in written], post_incident)
 
     async def _send_with_apprise(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         data = message["data"]
@@ -166,8 +201,12 @@ class AppriseSettings(AttemptSettings):
         """Post JSON to the service without Apprise. Errors contain what the service says."""
         tls = self.tls if parse_apprise_url(self.url).verify_certificate else TlsConfig(verify=False)
         http = HttpOptions(timeout_s=self.timeout_s, tls=None if tls == TlsConfig() else tls)
-        body = json.dumps(content).encode()
-        headers = {"Content-Type": "application/json", **headers}
+        return await self._post_body(http, url, headers, json.dumps(content).encode(), now)
+
+    async def _post_body(
+        self, http: HttpOptions, url: str, headers: Mapping[str, str], body: bytes, now: int
+    ) -> SendResult:
+        headers = {**headers, "Content-Type": "application/json"}
         result = await http.send("POST", url, headers, body, self.secrets(), now)
 
         reason = extract_reason(result.response_body, self.secrets().hide)

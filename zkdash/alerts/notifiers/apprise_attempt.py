@@ -24,7 +24,7 @@ from zkdash.alerts.notifiers.apprise_library import (
     get_service_name,
     parse_apprise_url,
 )
-from zkdash.alerts.notifiers.apprise_requests import Amendment, Response, intercept_requests
+from zkdash.alerts.notifiers.apprise_requests import Amendment, Response, hold_requests, intercept_requests
 from zkdash.alerts.notifiers.apprise_tls import verify_with
 from zkdash.alerts.notifiers.mentions import (
     amend_for_mattermost,
@@ -142,6 +142,23 @@ def notify(settings: AttemptSettings, delivery: Delivery, message: Message, now:
     if are_requests_counted and request_count == 0:
         return Outcome(["Apprise sent nothing"])
     return Outcome(log_lines, responses, is_accepted=True)
+
+
+def write_bodies(url: str, delivery: Delivery, message: Message, now: int) -> list[tuple[PagerIncident, list[bytes]]]:
+    """Return each incident, and the bodies that Apprise would post to a service for it. Nothing is sent."""
+    settings = AttemptSettings(url)
+    service = parse_apprise_url(url)
+    service.throttle = lambda *_args, **_kwargs: None  # it would pause between the requests
+
+    notify_type = _choose_notify_type(service, delivery, message)
+    thread_attribute = find_thread_attribute(service)
+    written = []
+    for incident in _fit_to_service(settings, service, delivery, message):
+        if thread_attribute:
+            setattr(service, thread_attribute, incident.thread)
+        written.append((incident, hold_requests(_choose_amendment(settings, service, message, now))))
+        _notify_incident(service, incident, notify_type)
+    return written
 
 
 def _choose_amendment(settings: AttemptSettings, service: Any, message: Message, now: int) -> Amendment | None:

@@ -17,6 +17,8 @@ from zkdash.alerts.notifiers.apprise_requests import wrap_requests
 # These log whole URLs, which contain tokens.
 _SILENCED_LOGGERS = ("apprise", "urllib3", "requests", "requests_oauthlib", "oauthlib", "markdown", "slixmpp", "paho")
 DISCORD_URL_PATTERN = r"([\w-]+\.)?discord(app)?\.com(:\d+)?/api/(v\d+/)?webhooks/"
+_SCHEMES_THAT_ALWAYS_PAGE = ("pagertree://", "signl4://")
+"""Without action=map, Apprise opens an incident there for every message, even for a recovery."""
 _MAX_LOG_LINES = 20
 _MAX_LOG_LINE_LENGTH = 500
 _PATH_IN_ERROR = re.compile(r"Max retries exceeded with url: \S* ")
@@ -87,6 +89,8 @@ def _to_apprise_url(url: str) -> str:
         return robots.to_apprise_url(robot, url)
     if url.lower().startswith("mailto"):
         return _join_recipients(url)
+    if url.lower().startswith(_SCHEMES_THAT_ALWAYS_PAGE) and not re.search(r"[?&;]action=", url, re.I):
+        return f"{url}{'&' if '?' in url else '?'}action=map"
 
     url = re.sub(f"^https://{DISCORD_URL_PATTERN}", "https://discord.com/api/webhooks/", url, flags=re.I)
     if url.lower().startswith(("https://discord.com/", "discord://")):

@@ -1,4 +1,4 @@
-"""Amend what Apprise posts, keep local requests from the proxy, and keep the responses.
+"""Amend what Apprise posts, or hold it back, keep local requests from the proxy, and keep the responses.
 
 Apprise has no hook for these, so this module wraps the method of requests through which it sends. Outside of an
 attempt, that behaves as before.
@@ -30,6 +30,7 @@ class Response:
 class _Attempt:
     amend: Amendment | None
     responses: list[Response] = field(default_factory=list)
+    held_bodies: list[bytes] | None = None
 
 
 _ATTEMPT: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
@@ -42,9 +43,17 @@ def intercept_requests(amend: Amendment | None) -> list[Response]:
     return attempt.responses
 
 
+def hold_requests(amend: Amendment | None) -> list[bytes]:
+    """Amend this thread's requests, and accept them without sending. Returns a list that will receive their bodies."""
+    bodies: list[bytes] = []
+    _ATTEMPT.set(_Attempt(amend, held_bodies=bodies))
+    return bodies
+
+
 @cache
 def wrap_requests() -> None:
-    session_class = import_module("requests").Session
+    requests = import_module("requests")
+    session_class = requests.Session
     original = session_class.request
 
     def request(session: Any, method: str, url: str, *args: Any, **options: Any) -> Any:
@@ -54,6 +63,12 @@ def wrap_requests() -> None:
 
         if attempt.amend and (body := options.get("data")):
             url, options["data"] = attempt.amend(url, body.encode() if isinstance(body, str) else body)
+        if attempt.held_bodies is not None:
+            body = options["data"]
+            attempt.held_bodies.append(body.encode() if isinstance(body, str) else body)
+            acceptance = requests.Response()
+            acceptance.status_code = 200
+            return acceptance
         if bypasses_proxy(url):  # requests would send localhost to the proxy, too
             options["proxies"] = {"http": None, "https": None, "all": None}
         response = original(session, method, url, *args, **options)

@@ -1,10 +1,11 @@
-"""Recognise the URLs of chats and pagers that can't use a webhook's JSON, and say what to write instead."""
+"""Recognise the URLs of chats and pagers that can't use a webhook's JSON."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from urllib.parse import urlsplit
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from urllib.parse import parse_qs, urlsplit
 
 from zkdash.alerts.notifiers.apprise_library import describe_url_format, parse_apprise_url
 
@@ -23,27 +24,31 @@ _REPLACEMENT_BY_NON_WEBHOOK_URL = {
 
 Other paths of the same hosts accept any JSON, such as PagerDuty's /integration/KEY/enqueue.
 """
-_SERVICES_WITH_OWN_FORMAT = (
-    ("GoAlert", r"[^/]+/api/v2/generic/incoming\b", "goalert{s}://{host}/KEY"),
-    ("GoAlert", r"[^?]+/api/v2/generic/incoming\b", "goalert{s}://{host}/PATH_BEFORE_API/KEY"),
-    ("Rocket.Chat", r"[^/]+/hooks/(\w{17}|[0-9a-f]{24})/\w{48}/?(\?|$)", "rocket{s}://ID/TOKEN@{host}"),
-    ("Mattermost", r"[^/]+/hooks/[a-z0-9]{26}/?(\?|$)", "mmost{s}://{host}/KEY"),
-    ("ntfy", r"ntfy(\.[^/]+)?/[\w-]+/?($|\?(?!(.*&)?(tpl|template)=))", "ntfy{s}://{host}/TOPIC"),
-    ("PagerTree", r"api\.pagertree\.com/integration/", "pagertree://INTEGRATION_ID?action=map"),
-    ("incident.io", r"api\.incident\.io/v2/alert_events/http/", "incidentio://SOURCE_ID/TOKEN"),
-    ("Splunk On-Call", r"alert\.victorops\.com/integrations/generic/", "splunk://ROUTING_KEY@API_KEY"),
-    ("DingTalk", r"oapi\.dingtalk\.io/robot/send", "https://{host}/robot/send?access_token=TOKEN"),
-)
-"""The name, URL and replacement for services whose URLs Apprise doesn't always recognise. {s} is the s of https.
-
-Many accept any JSON, and show nothing useful. Some can be set up to read it, such as ntfy with a template of its own.
-"""
+_ANY_KEY = "00000000-0000-4000-8000-000000000000"
+_MATTERMOST_KEY = r"(?=[a-z]*\d)[13-9a-km-uw-z]{26}"
+"""16 random bytes in z-base-32. Without a digit, it's more likely the name of somebody's own hook."""
+_FORMAT_BY_PASTED_URL = {
+    rf"[^?]+/hooks/{_MATTERMOST_KEY}/?(\?|$)": "mmost://localhost/key",
+    r"[^?]+/hooks/([A-Za-z0-9]{17}|[0-9a-f]{24})/[A-Za-z0-9]{48}/?(\?|$)": "rocket://id/token@localhost",
+    r"[^?]+/api/v2/generic/incoming/?(\?|$)": f"goalert://localhost/{_ANY_KEY}",
+    r"alert\.victorops\.com/integrations/generic/": "splunk://route@key",
+    r"api\.incident\.io/v2/alert_events/http/": "incidentio://source/token",
+    r"api\.pagertree\.com/integration/": "pagertree://int_0000000",
+    r"api(\.eu)?\.squadcast\.com/v2/incidents/api/": "squadcast://key",
+    r"connect\.signl4\.com/webhook/[^?]+$": "signl4://secret",  # a query may tell it how to read other JSON
+    r"signals\.firehydrant\.com/v1/process/": "firehydrant://token",
+    r"(webexapis|api\.ciscospark)\.com/v1/webhooks/incoming/": f"wxteams://{'0' * 80}",
+}
+"""The URLs that services show, each with a URL of Apprise that selects the format. Nothing is sent to that one."""
+_NTFY_URL = re.compile(r"ntfy(\.[^/]+)?/(?P<topic>[\w-]{1,64})/?(\?|$)")
+_NTFY_TEMPLATE_PARAMETERS = {"tpl", "template", "x-template"}
+"""With one of these in the query or among the headers, ntfy reads any JSON."""
 _DOMAINS_KNOWN_TO_APPRISE = (
-    "46elks.com", "amonit.dev", "anypush.app", "beepo.dev", "callmebot.com", "chat.googleapis.com", "ciscospark.com",
-    "cliq.zoho", "discord.com", "discordapp.com", "firehydrant.com", "flock.com", "fluxer.app", "getnotifyapp.com",
-    "guilded.gg", "hook2push.com", "hooks.slack", "ifttt.com", "kookapp.cn", "lametric.com", "lfg.gm", "nextmsg.app",
-    "notica.us", "opu.sh", "pushplus.plus", "ryver.com", "spike.sh", "spug.dev", "squadcast.com", "stackfield.com",
-    "t2bot.io", "tkte.ch", "webexapis.com", "wpush.cn", "xmatters.com", "youlmk.com", "zendee.cn", "zoom.us",
+    "46elks.com", "amonit.dev", "anypush.app", "beepo.dev", "callmebot.com", "chat.googleapis.com", "cliq.zoho",
+    "discord.com", "discordapp.com", "flock.com", "fluxer.app", "getnotifyapp.com", "guilded.gg", "hook2push.com",
+    "hooks.slack", "ifttt.com", "kookapp.cn", "lametric.com", "lfg.gm", "nextmsg.app", "notica.us", "opu.sh",
+    "pushplus.plus", "ryver.com", "spike.sh", "spug.dev", "stackfield.com", "t2bot.io", "tkte.ch", "wpush.cn",
+    "xmatters.com", "youlmk.com", "zendee.cn", "zoom.us",
 )  # fmt: skip
 """Apprise is only asked about hosts that contain one of these, because loading its plugins takes a second."""
 WORKFLOW_URL = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(triggers|workflows)/")
@@ -51,14 +56,21 @@ WORKFLOW_URL = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(
 
 
 @dataclass(frozen=True, slots=True)
-class OwnFormat:
-    """`line` is the line of configuration that selects the service's format, and `url` does that by itself.
+class PastedUrl:
+    """How to reach a service by the URL that it shows: Apprise writes a body for `format_url`, and zkdash posts it.
 
-    They have no more of the given URL than its host.
+    So the address, the path and the query stay as they were pasted, and Apprise takes no option from them.
     """
 
+    format_url: str = field(repr=False)
+    endpoint: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class OwnFormat:
+    """A service that Apprise recognises by its URL. `url` is how Apprise's own URLs for it look."""
+
     service: str
-    line: str
     url: str
 
     @property
@@ -78,19 +90,26 @@ def find_replacement_for_rejecting_url(url: str) -> str:
     return ""
 
 
-def find_own_format(url: str) -> OwnFormat | None:
-    """Return the format that the service behind an HTTP URL probably needs; None for an ordinary webhook."""
-    parts = urlsplit(url)
-    for name, pattern, replacement in _SERVICES_WITH_OWN_FORMAT:
-        if re.match(pattern, _from_hostname_on(url)):
-            host_and_port = parts.netloc.rpartition("@")[2]
-            spelling = replacement.format(s=parts.scheme.removeprefix("http"), host=host_and_port)
-            return OwnFormat(name, f"url = {spelling}", spelling)
+def recognise_pasted_url(url: str, header_names: Iterable[str] = ()) -> PastedUrl | None:
+    """Return how to send to the service behind an HTTP URL; None for an ordinary webhook."""
+    address = _from_hostname_on(url)
+    for pattern, format_url in _FORMAT_BY_PASTED_URL.items():
+        if re.match(pattern, address):
+            return PastedUrl(format_url, url)
 
-    may_be_known = any(domain in (parts.hostname or "") for domain in _DOMAINS_KNOWN_TO_APPRISE)
+    parts = urlsplit(url)
+    parameters = {name.lower() for name in (*parse_qs(parts.query), *header_names)}
+    if (ntfy := _NTFY_URL.match(address)) and parameters.isdisjoint(_NTFY_TEMPLATE_PARAMETERS):
+        root = parts._replace(path="/").geturl()  # only there, ntfy reads a message from JSON
+        return PastedUrl(f"ntfy://localhost/{ntfy['topic']}", root)
+    return None
+
+
+def find_own_format(url: str) -> OwnFormat | None:
+    """Return the format that Apprise has for the service behind an HTTP URL; None for an ordinary webhook."""
+    may_be_known = any(domain in (urlsplit(url).hostname or "") for domain in _DOMAINS_KNOWN_TO_APPRISE)
     if may_be_known and not WORKFLOW_URL.search(url) and (service := parse_apprise_url(url)) is not None:
-        spelling = describe_url_format(service.url().partition(":")[0])
-        return OwnFormat(str(service.service_name), "type = apprise", spelling)
+        return OwnFormat(str(service.service_name), describe_url_format(service.url().partition(":")[0]))
     return None
 
 

@@ -15,6 +15,6 @@ def name_receiver_type(route: AlertConfig) -> str:
     """Return a name such as Slack, Email or Webhook."""
     if route.type in _TYPES_OF_SEVERAL_SERVICES and isinstance(route.settings, AppriseSettings):
         robot = find_robot(route.settings.url)
-        if name := robot.name if robot else name_service_of_url(route.settings.url):
+        if name := robot.name if robot else name_service_of_url(route.settings.apprise_url):
             return name
     return _NAME_BY_TYPE.get(route.type) or route.type.capitalize()

@@ -62,6 +62,7 @@ def test_webhooks_chats_mail_and_pagers_can_be_saved(url):
         ("https://", "a whole URL"),
         ("s3cret@example.com", "mail server"),
         ("smtp://ada:s3cret@mail.example.com", "mail server"),
+        (f"{MAIL}&toAddresses=s3cret@example.com", "the recipients as to="),
         ("https://hooks.exämple.com/s3cret", "%XX"),
         *(
             (f"{scheme}://s3cret", "kind of URL")

@@ -61,7 +61,8 @@ def find_url_problem(url: str) -> str:
     is_webhook = notifiers[-1].name == DEFAULT_TYPE  # it passes its query on
     options = [] if is_webhook else list(_split_options(scheme, rest))
     if not all(name in OPTIONS or _DETAIL.fullmatch(name) for name, _value in options):
-        return f"an option after the ? {_NEEDS_FILE}"
+        advice = ". Write the recipients as to=, and the sender as from=" if scheme.startswith("mailto") else ""
+        return f"an option after the ? {_NEEDS_FILE}{advice}"
 
     # A mail's server may also follow from smtp= or user=.
     addresses = [re.split("[/?]", rest)[0], *(value for name, value in options if name in ("smtp", "user", "from"))]

@@ -24,8 +24,10 @@ from tests.support.network.http_proxy import http_proxy
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings
 from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
-from zkdash.alerts.notifiers.next_steps import NextStep
+from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
 from zkdash.demo import free_port
+
+LOGIN = "alerts%40example.com:sesame@smtp.example.com"
 
 
 class Mailbox:
@@ -101,6 +103,45 @@ def test_mail_goes_to_every_recipient_however_they_are_separated(tmp_path: Path,
     assert {address for _name, address in service.targets} | service.cc == {"ops@example.com", "dev@example.com"}
     assert service.from_addr[1] == "zk@example.com"
     assert not Configured(tmp_path)(f"[alert:a]\nurl = {url}").warnings
+
+
+@pytest.mark.parametrize(
+    ("url", "sender", "recipients"),
+    [
+        (f"{LOGIN}?to=ops@example.com", ("zkdash", "alerts@example.com"), ["ops@example.com"]),
+        (f"{LOGIN}/ops@example.com?from=Monitoring", ("Monitoring", "alerts@example.com"), ["ops@example.com"]),
+        (f"{LOGIN}?to=zk@example.com&from=zk@example.com", (False, "zk@example.com"), ["zk@example.com"]),
+        ("10.0.0.5?user=alerts@example.com&to=a@b.cz", ("zkdash", "alerts@example.com"), ["a@b.cz"]),
+        ("alerts:sesame@example.com?to=a@b.cz", ("zkdash", "alerts@example.com"), ["a@b.cz"]),
+        (f"{LOGIN}?cc=a@b.cz&bcc=c@b.cz", ("zkdash", "alerts@example.com"), ["a@b.cz", "c@b.cz"]),
+        ("ada:sesame@gmail.com", ("zkdash", "ada@gmail.com"), ["ada@gmail.com"]),
+        ("ada:sesame@example.com?smtp=mail.example.com", ("zkdash", "ada@example.com"), ["ada@example.com"]),
+        ("ops@example.com", ("zkdash", "ops@example.com"), ["ops@example.com"]),
+    ],
+)
+def test_mail_only_has_addresses_from_its_url(url, sender, recipients):
+    service = parse_apprise_url(f"mailtos://{url}")
+    assert tuple(service.from_addr) == sender
+    assert [address for _name, address in service.targets] + [*service.cc, *service.bcc] == recipients
+
+
+@pytest.mark.parametrize(
+    ("login", "query"),
+    [("alerts%40example.com:sesame@", ""), ("alerts:sesame@", "to=,"), ("", "from=zkdash@example.com")],
+)
+async def test_mail_without_a_recipient_is_a_warning_and_is_not_sent(tmp_path, login, query):
+    config = Configured(tmp_path)(f"[alert:a]\nurl = mailto://{login}localhost:{free_port()}?{query}")
+    (warning,) = config.warnings
+    assert "there is no recipient: set to=" in warning
+
+    result = await config.alerts[0].settings.send(delivery(message()), message(), NOW)
+    assert split_next_step(result.error) == ("the mail has no recipient", NextStep.ADD_RECIPIENT)
+
+
+async def test_password_for_a_server_that_wants_encryption_first_names_the_scheme(mailbox):
+    _box, port = mailbox
+    result = await send(f"mailto://alerts%40example.com:sesame@localhost:{port}?to=ops@example.com")
+    assert split_next_step(result.error)[1] is NextStep.ENCRYPT_SIGN_IN
 
 
 @pytest.mark.parametrize("option", ["to", "bcc"])

@@ -269,6 +269,8 @@ def _advise_on_mail_url(url: str) -> str:
         return (
             f"a recipient in {name}= is no mail address, and gets no mail: write {name}=ops@example.com,dev@example.com"
         )
+    if not service.targets:
+        return "no mail can be sent, because there is no recipient: set to=ops@example.com in the URL"
     return ""
 
 

@@ -75,7 +75,10 @@ def parse_apprise_url(url: str) -> Any:
         app_id="zkdash", app_desc="zkdash", app_url="", http_redirects=False, storage_mode="memory", async_mode=False
     )
     try:
-        service = apprise.Apprise.instantiate(_to_apprise_url(url), asset=asset, suppress_exceptions=True)
+        if url.lower().startswith(("mailto://", "mailtos://")):
+            service = _parse_mail_url(_join_recipients(url), asset)
+        else:
+            service = apprise.Apprise.instantiate(_to_apprise_url(url), asset=asset, suppress_exceptions=True)
     except Exception:  # plugins by many authors may raise anything
         return None
     if service is not None:
@@ -83,12 +86,36 @@ def parse_apprise_url(url: str) -> Any:
     return service
 
 
+def _parse_mail_url(url: str, asset: Any) -> Any:
+    """Left alone, Apprise sends as the user at the URL's host without `from`, and to the sender without `to`."""
+    apprise = _import_apprise()
+    written = apprise.plugins.url_to_dict(url)
+    login, name_or_address = unquote(written["user"] or ""), written["from_addr"]
+    is_login_the_sender = apprise.utils.parse.is_email(login) and "@" not in name_or_address
+
+    mail = apprise.Apprise.instantiate(
+        {**written, "from_addr": login} if is_login_the_sender else written, asset=asset, suppress_exceptions=False
+    )
+    if is_login_the_sender:
+        mail.from_addr = (name_or_address or asset.app_id, login)
+
+    if not apprise.utils.parse.parse_emails(written["targets"]) and not _is_url_a_mailbox(mail):
+        mail.targets = [(False, address) for address in sorted(mail.cc | mail.bcc)]  # each gets a mail of their own
+        mail.cc, mail.bcc = set(), set()
+    return mail
+
+
+def _is_url_a_mailbox(mail: Any) -> bool:
+    """Return whether the URL spells the sender's address, as me:PASSWORD@gmail.com does. A mail server's doesn't."""
+    is_login_at_server = mail.password and mail.host == mail.smtp_host
+    user = (mail.user or "").partition("@")[0]
+    return not is_login_at_server and bool(mail.from_addr[1].lower() == f"{user}@{mail.host}".lower())
+
+
 def _to_apprise_url(url: str) -> str:
     """Return a URL in the form that Apprise understands. It knows only one of Discord's, and not its `thread_id`."""
     if robot := robots.find_robot(url):
         return robots.to_apprise_url(robot, url)
-    if url.lower().startswith("mailto"):
-        return _join_recipients(url)
     if url.lower().startswith(_SCHEMES_THAT_ALWAYS_PAGE) and not re.search(r"[?&;]action=", url, re.I):
         return f"{url}{'&' if '?' in url else '?'}action=map"
 

@@ -40,6 +40,8 @@ class NextStep(Enum):
     USE_OWN_FORMAT = "Nothing in your chat or pager? Check its URL format", _PASTED_URL_HELP
     CHECK_PASSWORD = "Check the username and password in its URL. Write % as %25, & as %26 and ; as %3B", MAIL_HELP
     ENCODE_CREDENTIALS = "Check the host in its URL, and percent-encode the username and password: @ is %40", MAIL_HELP
+    ADD_RECIPIENT = "Set to=ops@example.com in its URL", MAIL_HELP
+    ENCRYPT_SIGN_IN = "Begin its URL with mailtos://, because most servers require encryption for that", MAIL_HELP
     USE_IMPLICIT_TLS = "Port 465 expects TLS from the start: set mode=ssl in its URL", MAIL_HELP
     USE_STARTTLS = "This port seems to expect STARTTLS: set mode=starttls in its URL", MAIL_HELP
     FIND_STARTTLS_PORT = "Use a port that offers STARTTLS, usually 587", MAIL_HELP

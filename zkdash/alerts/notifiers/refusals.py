@@ -54,6 +54,12 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str], de
         return add_next_step("no mail server is recognised", NextStep.ENCODE_CREDENTIALS)
 
     log = "\n".join(log_lines)
+    if "no Email recipients" in log:
+        return add_next_step("the mail has no recipient", NextStep.ADD_RECIPIENT)
+    if "AUTH extension not supported" in log:
+        step = NextStep.ENCRYPT_SIGN_IN if destination.mail_mode == "insecure" else None
+        return add_next_step("the mail server doesn't offer to sign in", step)
+
     reason = extract_reason(_extract_response_body(log), hide_secrets)
     reason_clause = f": {reason}" if reason else ""
 

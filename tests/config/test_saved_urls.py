@@ -26,6 +26,8 @@ MAIL = "mailtos://ada:s3cret@mail.example.com?to=ops@example.com"
     [
         SLACK,
         TEAMS,
+        f"{TEAMS}&tenantId=tId&environmentName=Default-0a1b",
+        f"{TEAMS}&tenantId=tId&environmentId=0a1b",
         MAIL,
         f"{MAIL};dev@example.com&mode=ssl&from=zkdash@example.com",
         "mailto://mail.example.com?user=ada&pass=s3cret&smtp=10.0.0.5&to=ops@example.com",
@@ -110,7 +112,13 @@ def test_refusal_says_why_without_repeating_the_url(url, problem):
 )
 def test_link_local_address_is_refused_in_every_spelling(host):
     pasted = f"http://{host}/hooks/{'a1' * 13}"
-    for url in (pasted, f"http://{host}/a", f"mmost://{host}?channel=a", f"{MAIL}&smtp={host}", f"mailto://?user=a@{host}"):
+    for url in (
+        pasted,
+        f"http://{host}/a",
+        f"mmost://{host}?channel=a",
+        f"{MAIL}&smtp={host}",
+        f"mailto://?user=a@{host}",
+    ):
         assert "link-local" in find_url_problem(url), url
 
 

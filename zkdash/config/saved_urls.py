@@ -27,9 +27,9 @@ SCHEMES = frozenset({
 })  # fmt: skip
 OPTIONS = frozenset({
     "access_token", "action", "api-version", "auth", "avatar_url", "bcc", "botname", "cc", "channel", "class", "entity",
-    "flags", "from", "group", "hsreq", "key", "mode", "name", "pass", "ping", "priority", "region", "reply", "secret",
-    "severity", "sig", "smtp", "sp", "sv", "tags", "tenantid", "thread", "thread_id", "to", "token", "topic", "tts",
-    "user",
+    "environmentid", "environmentname", "flags", "from", "group", "hsreq", "key", "mode", "name", "pass", "ping",
+    "priority", "region", "reply", "secret", "severity", "sig", "smtp", "sp", "sv", "tags", "tenantid", "thread",
+    "thread_id", "to", "token", "topic", "tts", "user",
 })  # fmt: skip
 """What may follow the ? of a URL that Apprise reads. They're compared undecoded, so no encoding can hide another."""
 _DETAIL = re.compile(r"\+[\w.-]+")

@@ -12,8 +12,9 @@ from tests.support.fakes.webhook import receiver, status
 from tests.support.network.http_proxy import http_proxy
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import send, service_urls
-from zkdash.alerts.notifiers.service_urls import find_own_format, recognise_pasted_url
+from zkdash.alerts.notifiers.service_urls import advise_on_dead_end, find_own_format, recognise_pasted_url
 from zkdash.alerts.roles import CHAT, PAGER, get_role
+from zkdash.config.saving import Edit, Refused, try_edit
 from zkdash.features.alerts.receiver_types import name_receiver_type
 
 KEY = "5e5a3e00-0000-4000-8000-000000000001"
@@ -148,11 +149,13 @@ def test_ntfy_with_a_template_of_its_own_gets_json(load):
         "https://ntfy.example.com/bridge/alerts",
         "https://ntfy.example.com/alerts?tpl=yes&message=%7B%7B.data.text%7D%7D",
         f"https://hooks.slack.com/triggers/T0123/456/{ID}",
+        "https://t.me.example.com/hook",
+        "https://events.pagerduty.com/integration/0a1b/enqueue",
     ],
 )
 def test_ordinary_webhook_is_recognised_without_loading_apprise(monkeypatch, url):
     monkeypatch.delattr(service_urls, "parse_apprise_url")
-    assert (recognise_pasted_url(url), find_own_format(url)) == (None, None)
+    assert (recognise_pasted_url(url), find_own_format(url), advise_on_dead_end(url)) == (None, None, "")
 
 
 @pytest.mark.parametrize(
@@ -167,6 +170,36 @@ def test_ordinary_webhook_is_recognised_without_loading_apprise(monkeypatch, url
 def test_recovery_resolves_the_incident_unless_the_url_has_another_action(load, url, role):
     route, _warnings = load(f"url = {url}")
     assert get_role(route) is role
+
+
+@pytest.mark.parametrize(
+    ("url", "replacement"),
+    [
+        ("https://example.enterprise.slack.com/archives/C0000000000", "https://hooks.slack.com/services/"),
+        ("https://app.slack.com/client/T00000000/C0000000000", "https://hooks.slack.com/services/"),
+        ("https://discord.com/channels/1/2", "https://discord.com/api/webhooks/"),
+        ("https://t.me/example", "tgram://"),
+        ("https://teams.cloud.microsoft/l/channel/19", "/workflows/"),
+        ("https://events.pagerduty.com/generic/2010-04-15/create_event.json", "pagerduty://"),
+        ("https://oapi.dingtalk.io/robot/send?lang=en&access_token=0a1b", "/robot/send?access_token=TOKEN"),
+    ],
+)
+def test_link_to_a_channel_is_refused_in_the_form_and_a_warning_in_a_file(tmp_path, load, url, replacement):
+    _route, (warning,) = load(f"url = {url}")
+    assert replacement in warning
+
+    with pytest.raises(Refused) as refusal:
+        try_edit(Configured(tmp_path)("[zookeeper:a]\nservers = a\n"), Edit("alert:chat", {"url": url}))
+    assert replacement in refusal.value.problems["url"]
+
+
+@pytest.mark.parametrize(("line", "is_sent"), [("type = webhook", False), ("template = {{ text | tojson }}", True)])
+async def test_json_is_not_sent_where_it_would_reach_nobody(load, line, is_sent):
+    async with receiver() as there, http_proxy(there.port) as proxy:
+        route, _warnings = load("url = http://events.pagerduty.com/generic/a", f"proxy = {proxy.url}", line)
+        result = await send(delivery(message()), route, NOW)
+
+    assert (bool(there.hits), not result.error) == (is_sent, is_sent)
 
 
 def test_advice_names_the_options_that_only_a_webhook_has(tmp_path, load):

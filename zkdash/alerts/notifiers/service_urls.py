@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import parse_qs, urlsplit
 
 from zkdash.alerts.notifiers.apprise_library import describe_url_format, parse_apprise_url
+from zkdash.alerts.notifiers.robots import find_robot
 
 _REPLACEMENT_BY_NON_WEBHOOK_URL = {
     r"events\.pagerduty\.com(/v2/enqueue)?/?(\?|$)": "pagerduty://KEY@zkdash",
@@ -24,6 +25,15 @@ _REPLACEMENT_BY_NON_WEBHOOK_URL = {
 
 Other paths of the same hosts accept any JSON, such as PagerDuty's /integration/KEY/enqueue.
 """
+_REPLACEMENT_BY_DEAD_END = {
+    r"[\w.-]+\.slack\.com/(archives|client|messages)/": "https://hooks.slack.com/services/…",
+    r"([\w-]+\.)?discord(app)?\.com/(channels|invite)/|discord\.gg/": "https://discord.com/api/webhooks/…",
+    r"(t\.me|telegram\.me|web\.telegram\.org)/": "tgram://BOT_TOKEN/CHAT_ID",
+    r"teams\.(cloud\.microsoft|live\.com)/": "https://HOST.logic.azure.com/workflows/…",
+    r"events\.pagerduty\.com/generic/": "pagerduty://KEY@zkdash",
+    r"oapi\.dingtalk\.io/robot/send": "https://oapi.dingtalk.io/robot/send?access_token=TOKEN",
+}
+"""Links to channels, and APIs, where zkdash's JSON reaches nobody although the response may be 200."""
 _ANY_KEY = "00000000-0000-4000-8000-000000000000"
 _MATTERMOST_KEY = r"(?=[a-z]*\d)[13-9a-km-uw-z]{26}"
 """16 random bytes in z-base-32. Without a digit, it's more likely the name of somebody's own hook."""
@@ -84,22 +94,23 @@ class OwnFormat:
 
 def find_replacement_for_rejecting_url(url: str) -> str:
     """Return what to write instead of a URL that is known to reject zkdash's JSON; "" for any other."""
-    for pattern, replacement in _REPLACEMENT_BY_NON_WEBHOOK_URL.items():
-        if re.match(pattern, _from_hostname_on(url)):
-            return replacement
-    return ""
+    return _look_up(_REPLACEMENT_BY_NON_WEBHOOK_URL, url)
+
+
+def advise_on_dead_end(url: str) -> str:
+    """Return what to write instead of a URL at which zkdash's JSON reaches nobody; "" for any other."""
+    replacement = "" if find_robot(url) else _look_up(_REPLACEMENT_BY_DEAD_END, url)
+    return replacement and f"this URL isn't a webhook, so nobody is notified: use one such as {replacement}"
 
 
 def recognise_pasted_url(url: str, header_names: Iterable[str] = ()) -> PastedUrl | None:
     """Return how to send to the service behind an HTTP URL; None for an ordinary webhook."""
-    address = _from_hostname_on(url)
-    for pattern, format_url in _FORMAT_BY_PASTED_URL.items():
-        if re.match(pattern, address):
-            return PastedUrl(format_url, url)
+    if format_url := _look_up(_FORMAT_BY_PASTED_URL, url):
+        return PastedUrl(format_url, url)
 
     parts = urlsplit(url)
     parameters = {name.lower() for name in (*parse_qs(parts.query), *header_names)}
-    if (ntfy := _NTFY_URL.match(address)) and parameters.isdisjoint(_NTFY_TEMPLATE_PARAMETERS):
+    if (ntfy := _NTFY_URL.match(_from_hostname_on(url))) and parameters.isdisjoint(_NTFY_TEMPLATE_PARAMETERS):
         root = parts._replace(path="/").geturl()  # only there, ntfy reads a message from JSON
         return PastedUrl(f"ntfy://localhost/{ntfy['topic']}", root)
     return None
@@ -111,6 +122,11 @@ def find_own_format(url: str) -> OwnFormat | None:
     if may_be_known and not WORKFLOW_URL.search(url) and (service := parse_apprise_url(url)) is not None:
         return OwnFormat(str(service.service_name), describe_url_format(service.url().partition(":")[0]))
     return None
+
+
+def _look_up(text_by_pattern: Mapping[str, str], url: str) -> str:
+    address = _from_hostname_on(url)
+    return next((text for pattern, text in text_by_pattern.items() if re.match(pattern, address)), "")
 
 
 def _from_hostname_on(url: str) -> str:

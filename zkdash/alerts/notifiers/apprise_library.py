@@ -97,7 +97,7 @@ def _parse_mail_url(url: str, asset: Any) -> Any:
         {**written, "from_addr": login} if is_login_the_sender else written, asset=asset, suppress_exceptions=False
     )
     if is_login_the_sender:
-        mail.from_addr = (name_or_address or asset.app_id, login)
+        mail.from_addr = (name_or_address or asset.app_id, mail.from_addr[1])
 
     if not apprise.utils.parse.parse_emails(written["targets"]) and not _is_url_a_mailbox(mail):
         mail.targets = [(False, address) for address in sorted(mail.cc | mail.bcc)]  # each gets a mail of their own

@@ -127,10 +127,10 @@ def test_mail_only_has_addresses_from_its_url(url, sender, recipients):
 
 @pytest.mark.parametrize(
     ("login", "query"),
-    [("alerts%40example.com:sesame@", ""), ("alerts:sesame@", "to=,"), ("", "from=zkdash@example.com")],
+    [("alerts%40example.com:sesame@", ""), ("alerts:sesame@", "?to=,"), ("", "?from=zkdash@example.com")],
 )
 async def test_mail_without_a_recipient_is_a_warning_and_is_not_sent(tmp_path, login, query):
-    config = Configured(tmp_path)(f"[alert:a]\nurl = mailto://{login}localhost:{free_port()}?{query}")
+    config = Configured(tmp_path)(f"[alert:a]\nurl = mailto://{login}localhost:{free_port()}{query}")
     (warning,) = config.warnings
     assert "there is no recipient: set to=" in warning
 

@@ -10,7 +10,7 @@ from tests.simulation.hooks import find_turn
 from tests.simulation.outcome import Finding, Message, Outcome
 from tests.simulation.routes import Route, list_routes
 from tests.simulation.spans import Spans
-from tests.simulation.truth import CLOSING_S, GROUP_INTERVAL_S, ClusterTruth, Truth
+from tests.simulation.truth import CLOSING_S, ELECTION_S, GROUP_INTERVAL_S, ClusterTruth, Truth
 
 _LOSS_RULES = ("lost", "no-answer", "never-connected", "session-replaced")
 _OUTAGE_IMPACTS = ("unavailable", "no-writes")
@@ -137,6 +137,8 @@ def _is_due(alert: dict, route: Route, at: float, outcome: Outcome, truth: Truth
         return False
     if is_loss and route.is_hook and _has_run_for_outage(route, alert, at, outcome, truth):
         return False  # a hook gets an outage once, also if its flapping alert goes on as a new one
+    if route.is_hook and not route.gets_recoveries and _was_over_before_it_was_accepted(alert, at, outcome, truth):
+        return False  # the chat has it, so the hook isn't retried
     if not is_loss and _has_got_outage_without_chat(route, alert, at, outcome, truth):
         return False  # what an outage leaves behind only waits at the routes that got it
     if route.path is None:
@@ -147,6 +149,16 @@ def _is_due(alert: dict, route: Route, at: float, outcome: Outcome, truth: Truth
         cluster.path == route.path and not (cluster.muted | ~cluster.watched).within(opened_at, at)
         for cluster in truth.list_clusters([alert])
     )
+
+
+def _was_over_before_it_was_accepted(alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:
+    began_at = outcome.to_story_time(alert["opened_at"])
+    was_refused = bool(truth.facts["refusing"].within(began_at, at))
+    deadline = truth.delay(at, _SENDING_S)
+    has_ended = any(
+        ~each.unreachable & Spans([(began_at + ELECTION_S, deadline)]) for each in truth.list_clusters([alert])
+    )
+    return was_refused and has_ended and alert["id"] in _find_first_times(outcome.chat)
 
 
 def _has_run_for_outage(route: Route, alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:

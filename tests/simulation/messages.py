@@ -305,7 +305,8 @@ def _judge_recoveries(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
             continue
 
         text = message.data["text"]
-        may_be_corrected = bool(truth.facts["disk full"].within(message.at - 10, message.at))
+        written_at = min(message.at, outcome.to_story_time(message.data["since"]) + 5)  # it may have been retried
+        may_be_corrected = bool(truth.facts["disk full"].within(written_at - 10, written_at))
         if said := _DURATION.match(text):
             said_s = 60 * int(said[1] or 0) + float(said[2] or 0)
             most_s = said_s + 59 if said_s >= _WHOLE_MINUTES_FROM_S else said_s

@@ -35,7 +35,7 @@ _PATTERN_BY_LEVEL = {
     "kafka out": r"^kafka.*(no controller|no broker)",
     "kafka partly": r"^kafka",
     "stalled": r"^[^\n]*stalled writes",
-    "exposed": r"^[\d.:]+ in [^\n]* is down",
+    "exposed": r"^[\d.:]+ in [^\n]* (is down|isn't responding)",
     "out": r"^[^\n]*(no quorum|unreachable|is down|isn't serving|can't be reached)",
 }
 

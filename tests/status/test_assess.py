@@ -16,6 +16,7 @@ from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.apps.model import Problem, Rule
 from zkdash.common.events import Cause, Severity, State
+from zkdash.common.sentences import Sentence
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.catalog import incident_types
@@ -276,13 +277,25 @@ def test_a_split_outage_keeps_its_start_after_a_restart() -> None:
 @pytest.mark.parametrize(
     ("servers", "known", "word"),
     [
-        ("leader, follower, refuses", "zk3 isn't listed there", "health unknown"),
+        ("leader, follower, refuses", "zk3 isn't listed there", "at risk"),
         ("leader, follower, refuses", "zk3 isn't listed there; the leader counts 3 in sync", "healthy"),
         ("leader, follower, refuses", "", "at risk"),
-        ("leader, follower, not reachable", "", "healthy"),
+        ("leader, follower, not reachable", "", "at risk"),
+        ("leader, follower, not reachable", "zk3 isn't configured", "healthy"),
         ("leader, 2 × follower, refuses", "members not listed", "healthy"),
         ("leader, 2 × follower", "5 servers vote", "healthy"),
     ],
 )
-def test_refusing_server_that_never_answered_is_neither_down_nor_fine(servers: str, known: str, word: str) -> None:
+def test_server_that_never_answered_counts_if_it_is_a_missing_voter(servers: str, known: str, word: str) -> None:
     assert name_problem(assess_cluster(given(ensemble=view_of(servers, known)), NOW)) == word
+
+
+def test_risk_from_missing_voters_keeps_its_start_after_a_restart() -> None:
+    phrases = Sentence((), "a", since=ALERT_OPENED_AT, is_unproven=True).to_json()
+    alerts = [alert("server-down", subject="zk5:2181", reason_phrases=phrases)]
+    servers = "leader, 2 × follower, 2 × not reachable"
+
+    without_list = assess_cluster(given(alerts=alerts, ensemble=view_of(servers, "members not listed")), NOW)
+    with_list = assess_cluster(given(alerts=alerts, ensemble=view_of(servers)), NOW + 1, without_list)
+
+    assert (name_problem(with_list), with_list.since) == ("at risk", ALERT_OPENED_AT)

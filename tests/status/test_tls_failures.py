@@ -45,7 +45,8 @@ def describe_everywhere(status):
 @pytest.mark.parametrize("servers", ["{}", "3 × {}", "leader, follower, {}"])
 @pytest.mark.parametrize(("failing", "alike"), [("TLS error", "silent"), ("TLS error from the start", "not reachable")])
 def test_only_the_words_differ_from_those_for_a_timeout(servers, failing, alike):
-    status, after_timeout = view_of(servers.format(failing)), view_of(servers.format(alike))
+    known = "zk3 isn't configured" if alike == "not reachable" else ""  # or only the timeout would be a missing voter
+    status, after_timeout = view_of(servers.format(failing), known), view_of(servers.format(alike), known)
 
     assert not MISLEADING.search(describe_everywhere(status))
     assert "TLS" in status.verdict.sentence

@@ -86,6 +86,8 @@ class Sentence:
     """If its rule has fired early, when the rule's delay ends (UTC ms)."""
     servers: tuple[tuple[str, str], ...] = ()
     """The address and the brief name of the server that it's about or, for a whole ensemble, of those that cause it."""
+    is_unproven: bool = False
+    """Whether its server has never responded, and so may be fine behind a firewall."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -123,7 +125,13 @@ class Sentence:
             level=fields.get("level"),
             usual_at=fields.get("usual_at"),
             servers=tuple((address, name) for address, name in fields.get("servers", ())),
+            is_unproven=fields.get("is_unproven", False),
         )
+
+
+def read_is_unproven(reason_phrases: str) -> bool:
+    """Return whether a stored `Sentence` is about a server that has never responded."""
+    return bool(reason_phrases) and Sentence.from_json(reason_phrases).is_unproven
 
 
 def _to_fields(instance: Phrase | Sentence) -> dict[str, Any]:

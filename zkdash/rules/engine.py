@@ -10,7 +10,7 @@ from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
-from zkdash.common.sentences import Sentence, Text, to_phrases
+from zkdash.common.sentences import Sentence, Text, read_is_unproven, to_phrases
 from zkdash.common.services import Service
 from zkdash.common.storable import fit_key
 from zkdash.config import Config
@@ -91,6 +91,7 @@ class RuleEngine(Service):
                 firing_severity=firing_rule.severity,
                 level=read_level(firing_rule.reason_phrases),
                 caused_by=() if firing_rule.subject else tuple(read_servers(firing_rule.reason_phrases)),
+                is_unproven=read_is_unproven(firing_rule.reason_phrases),
             )
             key = (firing_rule.rule, firing_rule.subject)
             for tracker in self._trackers:
@@ -156,6 +157,7 @@ class RuleEngine(Service):
         level: Level | None = None,
         usual_at: int | None = None,
         servers: tuple[tuple[str, str], ...] = (),
+        is_unproven: bool = False,
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
@@ -168,6 +170,7 @@ class RuleEngine(Service):
             level=level,
             usual_at=usual_at,
             servers=servers,
+            is_unproven=is_unproven,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -286,6 +289,7 @@ class RuleTracker(Generic[E]):
             level=transition.level,
             usual_at=transition.usual_at,
             servers=self._name_servers(cluster, transition.subject, transition.caused_by),
+            is_unproven=transition.is_unproven,
         )
 
     def _name_servers(self, cluster: str, subject: str, caused_by: tuple[str, ...]) -> tuple[tuple[str, str], ...]:

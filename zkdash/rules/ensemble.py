@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
-from zkdash.ensemble.failures import name_proven_outage
+from zkdash.ensemble.failures import FIREWALL_ADVICE, name_proven_outage
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, InterruptionKind
@@ -39,6 +41,8 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     voter_count = probes.status.verdict.voters
     if not probes.has_verdict or tolerated_failures is None or voter_count is None:
         return UNKNOWN
+    if probes.status.verdict.missing and probes.status.verdict.synced is None:
+        return UNKNOWN  # if a firewall hides that server, nothing would ever end this alert
 
     if tolerated_failures == 0:
         summary = "one more failure would break quorum"
@@ -298,8 +302,8 @@ def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Evaluations:
 
 def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -> Evaluation:
     verdict = status.verdict
-    is_missing = is_voter and _is_missed_by_leader(status, server)
-    if not is_missing and (server in verdict.unknown or server in verdict.unreachable):
+    is_missed_by_leader = is_voter and _is_missed_by_leader(status, server)
+    if not is_missed_by_leader and (server in verdict.unknown or server in verdict.unreachable):
         # zkdash can't see it, but the leader may.
         are_all_voters_synced = verdict.voters and (verdict.synced or 0) >= verdict.voters
         if is_voter and are_all_voters_synced:
@@ -314,7 +318,7 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
         return UNKNOWN  # without a quorum, no server can serve
 
     problem = ""
-    if is_missing:
+    if is_missed_by_leader:
         problem = f"{server} is refusing connections, and the leader counts {verdict.synced} of {verdict.voters} voters"
     elif server in verdict.closing or server in verdict.down or server in verdict.silent:
         problem = _describe_missing_answer(server, sample, is_down=server in verdict.down)
@@ -326,12 +330,13 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
     severity = Severity.CRITICAL if no_other_may_fail else Severity.WARNING
     if not problem:
         return Evaluation(False, severity, f"{server} is back up", advice=advice)
+
+    evaluation = Evaluation(True, severity, problem, advice=advice, is_unproven=server in verdict.missing)
     if not verdict.quorum or verdict.may_fail is None:  # then its level stays as it is
-        return Evaluation(True, severity, problem, advice=advice)
+        return evaluation
     if no_other_may_fail:
-        summary = f"{problem}; one more failure would break quorum"
-        return Evaluation(True, severity, summary, advice=advice, level=Level.EXPOSED)
-    return Evaluation(True, severity, problem, advice=advice, level=Level.FINE)
+        return replace(evaluation, summary=f"{problem}; one more failure would break quorum", level=Level.EXPOSED)
+    return replace(evaluation, level=Level.FINE)
 
 
 def _is_missed_by_leader(status: EnsembleStatus, server: str) -> bool:
@@ -357,6 +362,8 @@ def _describe_missing_answer(server: str, sample: Sample, *, is_down: bool) -> s
 
 
 def _advise_on_down_server(verdict: Verdict, server: str) -> str:
+    if server in verdict.missing:
+        return f"that ZooKeeper is running there. {FIREWALL_ADVICE}"
     if server in verdict.tls_failed:
         return "the server's certificate, and the cluster's ca, cert and key options"
     if server in verdict.closing:
@@ -471,12 +478,14 @@ RULES: tuple[Rule[Probes], ...] = (
         title="server down",
         description=(
             "A server is down, isn't responding, or isn't serving requests although the ensemble has quorum. "
+            "That includes a configured voter that has [never responded](../how-it-works/verdicts.md). "
             "For an observer, it's always a warning."
         ),
         severity="warning, or critical if no fault tolerance is left",
         default="for 1m",
         condition=_check_servers_down,
         firing="{subject} is down",
+        firing_if_unproven="{subject} isn't responding",
         resolved="{subject} is back up",
         affected="Clients can read and write, unless this is the only server in their connection string.",
         cause=CauseGroup.OUTAGE,

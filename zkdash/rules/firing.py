@@ -16,6 +16,7 @@ from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.rules.rule import Evaluation, Level
 
+SERVER_LEFT_REASON = "The server is no longer part of the ensemble."
 MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
 _UPDATE_INTERVAL_MS = 30_000
@@ -34,7 +35,7 @@ class RuleState:
     during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
     last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired. `level`
     is the last recorded one, and `rising_since` is when a higher one began that hasn't lasted for the delay yet.
-    `caused_by` are the last recorded causes, and the current ones during the delay.
+    `caused_by` are the last recorded causes, and the current ones during the delay. `is_unproven` is as last recorded.
     """
 
     since: int
@@ -48,6 +49,7 @@ class RuleState:
     level: Level | None = None
     rising_since: int | None = None
     caused_by: tuple[str, ...] = ()
+    is_unproven: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ class RuleTransition:
     level: Level | None = None
     usual_at: int | None = None
     caused_by: tuple[str, ...] = ()
+    is_unproven: bool = False
 
 
 def apply_evaluations(
@@ -154,7 +157,7 @@ def _explain_if_obsolete(
     _rule, subject = key
     is_about_removed_server = subject and servers and subject not in servers
     if is_about_removed_server and key not in evaluations:
-        return "The server is no longer part of the ensemble."
+        return SERVER_LEFT_REASON
     return ""
 
 
@@ -216,8 +219,10 @@ def _apply_true_evaluation(
         level=state.level,
         usual_at=usual_at if evaluation.skips_delay and now < usual_at else None,
         caused_by=evaluation.caused_by,
+        is_unproven=evaluation.is_unproven,
     )
-    return replace(state, firing_severity=severity, outage=evaluation.outage), transition
+    state = replace(state, firing_severity=severity, outage=evaluation.outage, is_unproven=evaluation.is_unproven)
+    return state, transition
 
 
 def _choose_severity_to_report(

@@ -53,6 +53,7 @@ class Evaluation:
     With `keeps_summary_current`, an open incident is updated whenever `summary` changes.
     `skips_delay`: it's so certain that the rule fires at once.
     `caused_by` are the servers whose failures explain a problem of the whole ensemble, if all of them are known.
+    `is_unproven`: its server has never responded, so it may be fine behind a firewall.
     """
 
     is_true: bool | None
@@ -70,6 +71,7 @@ class Evaluation:
     keeps_summary_current: bool = False
     skips_delay: bool = False
     caused_by: tuple[str, ...] = ()
+    is_unproven: bool = False
 
     @staticmethod
     def unwatched(why: str) -> Evaluation:
@@ -128,6 +130,8 @@ class IncidentType:
     If it begins with {subject}, that is the subject of the sentence: "zk1:2181 in orders is down". With {cluster},
     it's the whole sentence.
     """
+    firing_if_unproven: str = ""
+    """What they say instead if its evaluation `is_unproven`."""
     resolved: str
     impact: Impact = Impact.NONE
     """With an impact, the cluster is critical and has an outage for as long as the rule fires."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from zkdash.common.events import Cause, Observation, State
-from zkdash.common.sentences import Sentence
+from zkdash.common.sentences import Sentence, read_is_unproven
 from zkdash.common.storable import to_storable_text
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.store.rows import Row, from_row, to_row
@@ -40,6 +40,11 @@ class Event(Observation):
     def has_new_addresses(self) -> bool:
         """Whether zkdash starts to watch a cluster that has none of its earlier addresses any more."""
         return self.cause is Cause.STARTING and bool(self.reason)
+
+    @property
+    def is_unproven(self) -> bool:
+        """Whether a rule has fired for a server that has never responded."""
+        return read_is_unproven(self.reason_phrases)
 
     @property
     def proven_outage(self) -> ProvenOutage | None:

@@ -68,7 +68,7 @@ def format_event_title(event: Event) -> str:
     if outage := event.proven_outage:
         return format_outage_statement(outage, is_open=event.cause is Cause.FIRING)
     if event.cause is Cause.FIRING:
-        return format_rule_statement(event.rule, event.subject, is_open=True)
+        return format_rule_statement(event.rule, event.subject, is_open=True, is_unproven=event.is_unproven)
     incident_type = incident_types().get(event.rule)
     title = incident_type.title if incident_type is not None else ""
     alert = f"the “{title or event.rule.replace('-', ' ')}” alert"
@@ -87,7 +87,7 @@ def format_outage_statement(outage: ProvenOutage, *, is_open: bool, where: str =
     return f"{where} {ongoing if is_open else ended}"
 
 
-def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
+def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str = "", is_unproven: bool = False) -> str:
     """Say that a rule fires or has resolved: "zk1:2181 in orders is down", or without `where`, "zk1:2181 is down"."""
     cluster = where or "the cluster"
     incident_type = incident_types().get(rule)
@@ -95,7 +95,9 @@ def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str 
         return _describe_unknown_rule(rule, subject, cluster, is_open=is_open)
 
     template = incident_type.firing if is_open else incident_type.resolved
-    affected = _describe_subject(rule, subject)
+    if is_open and is_unproven:
+        template = incident_type.firing_if_unproven
+    affected = describe_subject(rule, subject)
     if "{cluster}" in template:
         return template.format(cluster=cluster, subject=affected)
     if not template.startswith(_SUBJECT_PLACEHOLDER):
@@ -116,7 +118,7 @@ def _describe_unknown_rule(rule: str, subject: str, cluster: str, *, is_open: bo
     return f"{sentence} for {subject}" if subject else sentence
 
 
-def _describe_subject(rule: str, subject: str) -> str:
+def describe_subject(rule: str, subject: str) -> str:
     """Name what a rule is about. The subject is "NAME PATH" for znodes, "TYPE ROOT" for applications, else a server."""
     if rule == ZNODE_RULE:
         _, _, path = subject.partition(" ")

@@ -178,7 +178,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
     ],
 )
 def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_state: str, role: str, why: str) -> None:
-    view = view_of(f"leader, follower, {stands}")
+    view = view_of(f"leader, follower, {stands}", "the leader counts 3 in sync" if stands == "not reachable" else "")
     row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
     assert (row.state_text, row.display_state, row.role, row.remarks) == (word, display_state, role, why)
 

@@ -34,14 +34,20 @@ def summarize(status: EnsembleStatus, *changes: ServerStateChange):
         ("down", "down", "Refusing connections", ""),
         ("silent", "not responding", "", "timed out."),
         ("closes connections", "closing connections", "", ""),
-        ("not reachable", "unreachable", "Status unknown", "timed out."),
+        ("not reachable", "not responding", "", "timed out."),
+        (
+            "not reachable; zk3 isn't configured",
+            "unreachable",
+            "Status unknown",
+            "timed out; listed by the ensemble, not in zkdash's configuration.",
+        ),
         ("not serving", "not serving", "", "It may be starting, loading its data or looking for a leader."),
         ("TLS error", "TLS error", "", "TLS failed: the server's certificate has expired."),
         ("not asked", "not checked yet", "", ""),
     ],
 )
 def test_state_is_that_of_the_servers_chip(stands, word, evidence, remarks):
-    status = view_of(f"leader, follower, {stands}")
+    status = view_of(*f"leader, follower, {stands}".split("; "))
     summary = summarize(status)
     assert (summary.word, summary.evidence, summary.remarks) == (word, evidence, remarks)
     assert summary.mark == list_server_marks(status)[2]
@@ -99,14 +105,15 @@ def test_server_that_never_served_has_no_last_known_role():
         ("leader, down, silent, 2 × follower", "Check the host and network of zk3."),
         ("leader, down, not serving, 2 × follower", "Check the log on zk3, and the network between the servers."),
         ("down, down, not serving", "Check that ZooKeeper is running on zk1 or zk2."),
+        ("leader, follower, not reachable", "Check the host and network of zk3."),
         (
-            "leader, follower, not reachable",
+            "leader, follower, not reachable; zk3 isn't configured",
             "Check that ZooKeeper is running on zk3, and that zkdash's host can reach it.",
         ),
         ("leader, down, follower", None),
     ],
 )
 def test_next_step_is_about_this_server_unless_it_waits_for_others(servers, step):
-    status = view_of(servers)
+    status = view_of(*servers.split("; "))
     chosen = choose_server_step(status, status.servers[2])
     assert (chosen and chosen.what) == step

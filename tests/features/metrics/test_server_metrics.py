@@ -14,13 +14,14 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.builders.verdicts import NOW, view_of
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.services.stores import sqlite_store
 from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
-from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
+from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS, build_server_families
 from zkdash.store import Store
 from zkdash.store.server_history import add_state_changes
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
@@ -80,6 +81,12 @@ async def test_every_server_has_its_metrics_in_base_units(site: Site, cluster: s
     assert values["zkdash_cluster_may_fail", cluster] == 1
     assert values["zkdash_cluster_health", cluster, "healthy"] == 1
     assert values["zkdash_server_history_trouble",] == 0
+
+
+@pytest.mark.parametrize(("known", "is_up"), [("", 0), ("zk3 isn't configured", None)])
+def test_server_that_never_responded_is_only_down_as_a_missing_voter(known: str, is_up: int | None) -> None:
+    up = next(build_server_families([view_of("leader, follower, not reachable", known)], NOW, ()))
+    assert {sample.labels["server"]: sample.value for sample in up.samples}.get("zk3:2181") == is_up
 
 
 async def test_servers_that_were_reached_before_a_restart_stay_down(tmp_path: Path) -> None:

@@ -80,6 +80,8 @@ def determine_server_state(server_name: str, sample: Sample | None, verdict: Ver
             return "serving"
         if server_name in verdict.tls_failed:
             return UNKNOWN_STATE
+        if server_name in verdict.missing:
+            return "silent"
         if server_name in verdict.unreachable:
             return "not reachable from zkdash"
         if server_name in verdict.unknown:

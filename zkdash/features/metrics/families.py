@@ -183,14 +183,15 @@ def _assess_servers_up(
     samples: Mapping[ClusterAndServer, Sample],
     servers_reached_in_earlier_runs: Collection[ClusterAndServer],
 ) -> dict[ClusterAndServer, float]:
-    """Return 1 or 0 for each server that was ever reached.
+    """Return 1 or 0 for each server that was ever reached, or is a missing voter.
 
     Servers that were only reached before zkdash started count too, so that alerts about them don't resolve.
     """
+    missing_voters = {(ensemble.cluster, name) for ensemble in ensembles for name in ensemble.verdict.missing}
     is_up = {}
     for labels, sample in samples.items():
         was_reached_in_this_run = not sample.never_reached
-        if was_reached_in_this_run or labels in servers_reached_in_earlier_runs:
+        if was_reached_in_this_run or labels in missing_voters or labels in servers_reached_in_earlier_runs:
             is_up[labels] = float(sample.ok)
 
     # zkdash learns of some servers only from their peers. While no peer answers, they have no sample.

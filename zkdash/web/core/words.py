@@ -185,11 +185,15 @@ def format_rule_name(rule: str) -> str:
 
 def format_alert_name(alert: Incident | Event) -> str:
     """Return the outage under whose name an alert has fired, such as "no quorum", or else its rule's name."""
+    if alert.is_unproven:
+        return "server not responding"
     return alert.proven_outage or format_rule_name(alert.rule)
 
 
 def name_incident(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what an alert is called: "no quorum" or "down" while probes prove that, or else its rule's name."""
+    if incident.is_unproven:
+        return format_alert_name(incident)
     outage = find_proven_outage(incident, cluster_lookup)
     return format_rule_name(incident.rule) if outage is None else outage.value
 

@@ -38,7 +38,8 @@ def test_too_many_refusals_and_a_survivor_are_proof(servers):
         pytest.param("2 × down, not serving", "votes have weights", id="weights"),
         pytest.param(
             "down, 2 × not serving, 2 × down",
-            "3 servers vote; zk4 last served as an observer; zk5 last served as an observer",
+            "3 servers vote; zk4 isn't listed there; zk5 isn't listed there; "
+            "zk4 last served as an observer; zk5 last served as an observer",
             id="observers are down during an election",
         ),
         pytest.param("3 × down, not serving", "3 servers vote; zk4 last served as an observer", id="observer survives"),

@@ -103,6 +103,18 @@ def test_pages_and_api_show_the_state_that_the_verdict_counts(known: str, state:
     assert determine_server_state(ZK3, status.samples[ZK3], status.verdict) == state
 
 
+async def test_voter_that_became_an_observer_is_not_missed_while_the_list_is_outdated() -> None:
+    desk = await Desk().start()
+    watch(desk, "leader, follower, not serving")
+
+    watch(
+        desk, "leader, follower, observer", "zk3 is listed as a voter; zk3 last served as an observer; 3 servers vote"
+    )
+
+    # Two voters aren't fault tolerant again, so that alert is closed without a recovery.
+    assert list_outcomes(desk.recorded) == [("", "unwatched"), (ZK3, "recovered")]
+
+
 def test_server_that_is_too_slow_for_probes_is_not_missing_while_it_has_a_session() -> None:
     servers, samples = ensemble(MISSING.split(", "))
     assert assess_ensemble(servers, samples, NOW, listed_voter_count=3).missing == (ZK3,)

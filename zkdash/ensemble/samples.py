@@ -50,6 +50,8 @@ class Server:
     `other_ensemble` is the evidence that it belongs to another ensemble, "" for a member of this one. Its answers then
     only describe the other ensemble. `balanced` is whether several servers answer at this address in turn, as behind a
     load balancer. Each answer then only describes one of them.
+
+    `is_demoted` is whether it last served as an observer, although the ensemble's list still has it as a voter.
     """
 
     name: str
@@ -64,6 +66,7 @@ class Server:
     other_ensemble: str = ""
     balanced: bool = False
     confirmed: bool = False
+    is_demoted: bool = False
 
     def with_member_type_from_role(self, role: ServerRole | None) -> Server:
         """Return the server with its member type set according to its last role, unless it's listed as an observer."""
@@ -72,7 +75,11 @@ class Server:
             return self  # the role says nothing about this server's type
         if self.peer is MemberType.OBSERVER:
             return self  # the ensemble lists it as an observer, which counts more than its last role
-        return replace(self, peer=MemberType.OBSERVER if role is ServerRole.OBSERVER else MemberType.PARTICIPANT)
+        if role is not ServerRole.OBSERVER:
+            return replace(self, peer=MemberType.PARTICIPANT)
+        is_at_listed_address = self.confirmed or not self.configured  # else it may have been taken for another member
+        is_demoted = self.peer is MemberType.PARTICIPANT and is_at_listed_address
+        return replace(self, peer=MemberType.OBSERVER, is_demoted=is_demoted)
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,8 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     voter_count = probes.status.verdict.voters
     if not probes.has_verdict or tolerated_failures is None or voter_count is None:
         return UNKNOWN
+    if voter_count < 3:
+        return Evaluation.unwatched("With fewer than 3 voters, the ensemble isn't expected to tolerate a failure")
     if probes.status.verdict.missing and probes.status.verdict.synced is None:
         return UNKNOWN  # if a firewall hides that server, nothing would ever end this alert
 
@@ -48,7 +50,7 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
         summary = "one more failure would break quorum"
     else:
         summary = f"the ensemble tolerates {count(tolerated_failures, 'failure')}"
-    is_at_risk = voter_count >= 3 and tolerated_failures <= 0
+    is_at_risk = tolerated_failures <= 0
     advice = "the servers that aren't serving"
     if probes.status.verdict.is_behind_balancer:
         advice = "which servers behind the load balancer aren't serving"

@@ -114,13 +114,14 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
             role = ServerRole(match[2])
             servers = [one.with_member_type_from_role(role) if one.host == match[1] else one for one in servers]
         elif match := re.fullmatch(r"(zk\d) isn't listed there", fact):
-            servers = [replace(server, confirmed=server.host != match[1]) for server in servers]
+            servers = [replace(server, confirmed=server.confirmed and server.host != match[1]) for server in servers]
         elif match := re.fullmatch(r"(zk\d) isn't configured", fact):
             servers = [
                 replace(one, configured=False, confirmed=False) if one.host == match[1] else one for one in servers
             ]
-        elif match := re.fullmatch(r"(zk\d) is listed as an observer", fact):
-            servers = [replace(one, peer=MemberType.OBSERVER) if one.host == match[1] else one for one in servers]
+        elif match := re.fullmatch(r"(zk\d) is listed as (a voter|an observer)", fact):
+            peer = MemberType.PARTICIPANT if match[2] == "a voter" else MemberType.OBSERVER
+            servers = [replace(one, peer=peer) if one.host == match[1] else one for one in servers]
         elif match := re.fullmatch(r"(\w+) is configured, but not listed", fact):
             outsiders = (match[1],)
         elif fact == "silent for only 5 s":

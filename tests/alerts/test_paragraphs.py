@@ -9,14 +9,16 @@ import pytest
 
 from tests.support.builders.outages import LOST_AT, outage, told
 from zkdash.alerts.deliveries import DeliveryKind, hide_payload
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.notifiers.refusals import Destination, explain_log
 from zkdash.alerts.notifiers.text import fit_paragraphs
 from zkdash.alerts.silences import Matchers
 from zkdash.common.events import Cause, EventKind
-from zkdash.common.sentences import Sentence
+from zkdash.common.sentences import Sentence, to_phrases
+from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types
+from zkdash.rules.firing import SERVER_LEFT_REASON
 from zkdash.rules.rule import Impact, IncidentType
 from zkdash.timeline.events import Event
 from zkdash.web.core.words import describe_matchers, format_rule_name, name_delivery_kind
@@ -208,3 +210,28 @@ def test_closing_with_a_hidden_message_is_not_called_resolved() -> None:
 
     assert name_delivery_kind(hide_payload(closing, "hidden")) == "no longer monitored"
     assert name_delivery_kind(hide_payload(recovery, "hidden")) == "resolved"
+
+
+@pytest.mark.parametrize(
+    ("rule", "subject", "reason", "unmonitored", "may_still_exist"),
+    [
+        ("server-down", "zk3:2181", SERVER_LEFT_REASON, "zk3:2181 in a (alert server-down)", False),
+        ("server-down", "zk3:2181", "The rule is disabled.", "zk3:2181 in a (alert server-down)", True),
+        ("app-unavailable", "kafka /k", "It was retired.", "kafka at /k in a (alert app-unavailable)", True),
+        (ZNODE_RULE, "beat /jobs/x", "It's gone.", f"/jobs/x in a (alert {ZNODE_RULE} beat)", True),
+        ("drift", "", "The rule is disabled.", "alert drift in a", True),
+        ("drift", "", CLUSTER_UNWATCHED_REASON, "a (alert drift)", True),
+    ],
+)
+def test_closing_names_what_is_no_longer_monitored(
+    rule: str, subject: str, reason: str, unmonitored: str, may_still_exist: bool
+) -> None:
+    (incident,) = outage("a", rule=rule, subject=subject, cause=Cause.FIRING)
+    closed = incident.close_as_unwatched(LOST_AT + 60_000, reason)
+    if reason != CLUSTER_UNWATCHED_REASON:  # the rule has ended it
+        closed = replace(closed, resolved_why_phrases=Sentence(to_phrases(reason), "a", is_unwatched=True).to_json())
+
+    title, opening, *_ = lines(DeliveryKind.RESOLVED, [closed])
+
+    assert title == f"No longer monitored: {unmonitored}"
+    assert ("may still exist" in opening) == may_still_exist

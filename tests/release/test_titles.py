@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import lzma
+import re
 
 import pytest
 
@@ -21,11 +22,19 @@ WRITTEN_BY_SERVICES = (
 """Only a running service sends these titles, so they are pinned as they stand in the source."""
 
 
+def name_subject_first(title):
+    """The last release called the cluster no longer monitored, although only the alert's subject was."""
+    title = re.sub(r"(No longer monitored: )(a \(alert znode) for ", r"\1a znode in \2 ", title)
+    return re.sub(r"(No longer monitored: )(.* \(alert \S+) for (\S+)\)", r"\1\3 in \2)", title)
+
+
 def test_notifications_keep_their_titles() -> None:
     released = json.loads(lzma.decompress((RELEASES / versions()[-1] / "titles.json.xz").read_bytes()))
     current = list_titles()
 
-    assert {situation: current.get(situation) for situation in released} == released
+    assert {situation: current.get(situation) for situation in released} == {
+        situation: name_subject_first(title) for situation, title in released.items()
+    }
 
 
 def test_late_messages_and_announcements_keep_their_titles() -> None:

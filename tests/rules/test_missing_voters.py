@@ -11,6 +11,7 @@ from tests.support.builders.verdicts import NOW, ensemble, view_of
 from tests.support.services.rule_desk import Desk, list_outcomes, track_incidents
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.message import MessageContext, build_message
+from zkdash.ensemble.failures import choose_first_step
 from zkdash.ensemble.verdict import assess_ensemble
 from zkdash.features.clusters.servers import determine_server_state
 from zkdash.rules.engine import FiringRule
@@ -19,9 +20,9 @@ ZK3 = "zk3:2181"
 MISSING = "leader, follower, not reachable"
 
 
-def watch(desk: Desk, servers: str, known: str = "") -> None:
+def watch(desk: Desk, servers: str, known: str = "", *, has_asked_for_members: bool = True) -> None:
     """Show the same ensemble for longer than the rules' delays."""
-    status = replace(view_of(servers, known), cluster="prod")
+    status = replace(view_of(servers, known), cluster="prod", has_asked_for_members=has_asked_for_members)
     for _ in range(3):
         desk.now += 40_000
         desk.service.evaluate(status, [], desk.now)
@@ -47,7 +48,7 @@ async def test_message_only_says_down_with_evidence_and_else_how_to_end_the_aler
     alert = next(each for each in json.loads(message)["data"]["incidents"] if each["rule"] == "server-down")
 
     assert (alert["headline"], alert["severity"]) == (f"{ZK3} in prod {predicate}", "critical")
-    assert ("remove this address" in alert["look_at"]) == (state == "not reachable")
+    assert ("firewall" in alert["look_at"]) == (state == "not reachable")
 
 
 async def test_restart_of_zkdash_neither_ends_nor_repeats_the_alert() -> None:
@@ -92,6 +93,7 @@ async def test_unconfigured_member_that_was_seen_to_fail_keeps_its_alert_after_a
     watch(desk, "leader, follower, down", "zk3 isn't configured")
 
     restarted = await restart(desk)
+    watch(restarted, "leader, follower", "members not listed", has_asked_for_members=False)
     watch(restarted, MISSING, "zk3 isn't configured")
 
     assert (ZK3, "open") in list_outcomes(restarted.recorded)
@@ -101,6 +103,7 @@ async def test_unconfigured_member_that_was_seen_to_fail_keeps_its_alert_after_a
 def test_pages_and_api_show_the_state_that_the_verdict_counts(known: str, state: str) -> None:
     status = view_of(MISSING, known)
     assert determine_server_state(ZK3, status.samples[ZK3], status.verdict) == state
+    assert ("firewall" in choose_first_step(status, "", ("zk1", 2181)).text) == (state == "silent")
 
 
 async def test_voter_that_became_an_observer_is_not_missed_while_the_list_is_outdated() -> None:

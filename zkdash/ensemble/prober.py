@@ -327,6 +327,8 @@ class EnsembleProber:
         discovered = await self._server_search.search_if_needed(
             self._connected_cluster, self._merge_voter_lists(), knowledge
         )
+        if self.status.has_asked_for_members != self._server_search.has_asked_for_members:
+            self.status = replace(self.status, has_asked_for_members=self._server_search.has_asked_for_members)
         if discovered is None:
             return  # nothing has changed
 

@@ -71,7 +71,8 @@ SECTION_TEXTS = {
     "rules": (
         "Monitoring rules for what the servers report. Each is off, or LIMIT for DURATION: it fires when the "
         "limit is exceeded for that long. LIMIT / LIMIT sets one for warning and one for critical, either of "
-        "which may be off. [rules:CLUSTER] has the same options for a single cluster. With clusters = env=prod "
+        "which may be off; a single LIMIT changes only the warning. [rules:CLUSTER] has the same options for a "
+        "single cluster. With clusters = env=prod "
         "in it, it's for those clusters, and may have any name."
     ),
     "rule:NAME": (

@@ -11,6 +11,7 @@ from tests.support.builders.config import Configured
 from tests.support.builders.effects import Effect
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe
+from zkdash.common.events import Severity
 from zkdash.config.masking import DEFAULT_FIELDS
 from zkdash.znodes.masking.fields import FieldNames
 from zkdash.znodes.masking.rules import compile_rules
@@ -168,6 +169,51 @@ def test_silence_leaves_out_its_exceptions(load):
     assert routes == [["team"], ["team"], []]
 
 
+@pytest.mark.parametrize(
+    ("lines", "severities"),
+    [
+        ("on = WARNING", "critical, warning"),
+        ("on = LOST, warning, RECOVERED", "critical, warning"),
+        ("on = WARNING | severity = warning", "warning"),
+        ("on = CRITICAL", "critical"),
+        ("on = LOST, INFO", "info"),
+    ],
+)
+def test_route_for_warnings_gets_what_is_worse_unless_its_severity_says_no(load, lines, severities):
+    config = load(f"{ROUTE} | {lines}").config
+    assert {each for each in Severity if config.alerts[0].asks_for("data-lost", each)} == set(severities.split(", "))
+    assert config.warnings == ()
+
+
+@pytest.mark.parametrize(("line", "is_sent"), [("", True), ("severity = warning", False)])
+def test_default_route_gets_a_znode_rule_unless_that_has_a_lower_severity(load, line, is_sent):
+    effect = load(f"{ROUTE} | [rule:r] | path = /a | {line}")
+    assert (("rule:r", "team gets critical znode of prod") in effect.list_facts()) == is_sent
+    assert effect.config.warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("lines", "rule", "limits"),
+    [
+        ("average_latency = 50", "average-latency", (50, 1000)),
+        ("average_latency = 2000 for 2m", "average-latency", (2000, 2000)),
+        ("average_latency = 50 / off", "average-latency", (50, None)),
+        ("certificate = 30", "certificate", (30, 3)),
+        ("certificate = 2", "certificate", (2, 2)),
+        ("znodes = 5000", "znodes", (5000, None)),
+        ("average_latency = 50 / 500 | [rules:prod] | average_latency = 60", "average-latency", (60, 500)),
+        ("average_latency = 50 / off | [rules:prod] | average_latency = 60", "average-latency", (60, None)),
+        ("average_latency = off | [rules:prod] | average_latency = 60", "average-latency", (60, 1000)),
+        ("[rules:all] | clusters = * | znodes = 5 / 9 | [rules:prod] | znodes = 7", "znodes", (7, 9)),
+        ("[rules:dev] | znodes = 5 / 9 | [rules:prod] | znodes = 7", "znodes", (7, None)),
+    ],
+)
+def test_single_limit_keeps_the_critical_one_that_it_overrides(load, lines, rule, limits):
+    config = load(f"[rules] | {lines}").config
+    settings = config.rules.for_cluster("prod")[rule]
+    assert (settings.warning, settings.critical, config.warnings) == (*limits, ())
+
+
 LOSSES = [
     # the configuration, a part of the warning, and the replacements in it that the warning offers
     ("[zookeeper] | servers = a | [zookeeper:b] | servers = b", "isn't watched", ["[zookeeper]>[zookeeper:zookeeper]"]),
@@ -210,22 +256,11 @@ LOSSES = [
     (f"{GRANT} | groups = OU=a,DC=b", "write `OU=a`, which matches", ["OU=a,DC=b>`OU=a`"]),
     (f"{GRANT} | groups = CN=*,OU=a,DC=b", "CN=* admits everybody", ["CN=*,OU=a,DC=b>CN=ops"]),
     (f"{GRANT} | groups = `CN=*,OU=a,DC=b`", "CN=* admits everybody", ["CN=*,OU=a,DC=b>CN=ops"]),
-    (f"{ROUTE} | on = WARNING", "LOST alerts for prod and dev", ["WARNING>WARNING, CRITICAL"]),
     (f"{ROUTE} | on = no-leader", "LOST alerts for", ["on =>on = CRITICAL,"]),
     (f"{ROUTE} | clusters = prod | {CHAT} | on = znode", "LOST alerts for dev:", ["= prod>= *"]),
-    (f"{ROUTE} | on = LOST, WARNING", "the other critical alerts", ["LOST>LOST, CRITICAL"]),
     (f"{ROUTE} | severity = critical, warning", "gets no warnings", [", warning>"]),
-    (f"{ROUTE} | [rule:r] | path = /a", "add severity = critical", ["path =>severity = warning | path ="]),
     (f"{ROUTE} | on = LOST | [rule:r] | path = /a", "add znode to the on of", ["LOST>LOST, znode"]),
     (f"{SILENCE} | rules = !lost", "silence nothing", ["!lost>*, !lost"]),
-    ("[rules] | average_latency = 50", "write 50 / 1000, or 50 / off", ["50>50 / 1000", "50>50 / off"]),
-    ("[rules] | certificate = 30", "write 30 / 3,", ["30>30 / 3"]),
-    ("[rules:prod] | outstanding_requests = 200 for 2m", "200 / LIMIT for 2m", ["200>200 / 500", "200>200 / off"]),
-    (
-        "[rules:all] | clusters = * | heap = 80 / 95 | [rules:dev] | heap = for 9m",
-        "80% / 95 for 9m",
-        ["for>80% / 95 for"],
-    ),
 ]
 
 
@@ -241,7 +276,7 @@ def test_line_that_loses_a_protection_starts_with_a_warning_that_its_advice_ends
         assert load(each).config.warnings == (), each
 
 
-@pytest.mark.parametrize("on", ["WARNING", "no-leader", "znode", "LOST, WARNING", "server-*, info"])
+@pytest.mark.parametrize("on", ["no-leader", "znode", "server-*, info"])
 def test_severity_that_a_warning_offers_changes_nothing_for_the_route(load, on):
     before = load(f"{ROUTE} | on = {on}")
     after = load(f"{ROUTE} | on = {on} | {before.config.warnings[0].partition('intended, add ')[2]}")

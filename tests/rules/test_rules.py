@@ -533,9 +533,9 @@ def test_rules_are_changed_and_switched_for_all_and_for_one_cluster(tmp_path: Pa
     )
     config, errors = rules_of(tmp_path, text, "prod")
     assert errors == []
-    assert config.for_cluster("dev")["average-latency"] == RuleConfig(50.0, None, 30.0)
+    assert config.for_cluster("dev")["average-latency"] == RuleConfig(50.0, 1000.0, 30.0)
     assert config.for_cluster("dev")["znodes"] == default_rule_settings()["znodes"]
-    assert config.for_cluster("prod")["average-latency"] == RuleConfig(50.0, None, 30.0)
+    assert config.for_cluster("prod")["average-latency"] == RuleConfig(50.0, 1000.0, 30.0)
     assert config.for_cluster("prod")["znodes"] == RuleConfig(5.0, None, 60.0)
     assert config.for_cluster("prod")["data-size"] == RuleConfig(None, 2.0**31, 3600.0)
     assert config.for_cluster("prod")["heap"] is None

@@ -181,9 +181,9 @@ class AlertConfig:
     that of a known chat or pager, apprise for any other scheme than http:// and https://, or else webhook."""
     on: frozenset[str] = option("on", "LOST, CRITICAL, RECOVERED", _parse_triggers)
     """What to notify about: LOST (the cluster is lost, or has never been reachable), CRITICAL (any other critical
-    alert, such as no-leader), RECOVERED (it has recovered), warning or info (any alert of this severity), and
-    names or patterns of rules such as suspended, server-* or *. With the name no-leader, a proven loss of quorum is
-    sent at once."""
+    alert, such as no-leader), RECOVERED (it has recovered), WARNING (any warning or critical alert), INFO (any info
+    alert), and names or patterns of rules such as suspended, server-* or *. With the name no-leader, a proven loss of
+    quorum is sent at once."""
     clusters: tuple[str, ...] = option("clusters", "*", parse_required_selector)
     """Names of clusters, or patterns with * and ?, separated by commas. Each must match at least one cluster, so that a
     typo can't suppress alerts; only * may match none. Or tags, such as env=prod, team=payments."""
@@ -234,7 +234,7 @@ class AlertConfig:
         """Return whether `on` and `severity` let an alert through."""
         if self.severities and severity not in self.severities:
             return False
-        if severity.name in self.on:
+        if severity.name in self.on or (severity is Severity.CRITICAL and "WARNING" in self.on):
             return True
         if severity is Severity.INFO and not self.severities:
             return is_listed([rule], self.on - {"*"})

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from zkdash.common.events import Severity
@@ -33,16 +32,7 @@ from zkdash.config.grammar import always_begins_item, split_items, write_item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
 from zkdash.config.masking import DEFAULT_FIELDS, MASKING_LIST_TYPES, PASSWORD_FIELDS
 from zkdash.config.route_words import ANY_RULE, WORDS_BY_SEVERITY
-from zkdash.config.rules import (
-    RULES_SECTION,
-    ZNODE_RULE,
-    ZNODE_RULE_PREFIX,
-    RuleOption,
-    list_sections_of_cluster,
-    parse,
-    rule_options,
-    split_settings,
-)
+from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, rule_options
 
 if TYPE_CHECKING:
     from zkdash.config import Config
@@ -63,11 +53,6 @@ class Finding(NamedTuple):
     key: str
     advice: str
     is_secret: bool = False
-
-
-def _list_routes_asking_for(config: Config, rule: str, severity: Severity) -> list[AlertConfig]:
-    """Return the routes that get such an alert of their clusters, if it lasts and isn't silenced."""
-    return [route for route in config.alerts if route.notifies_firing and route.asks_for(rule, severity)]
 
 
 def gets_critical_alert(route: AlertConfig, rule: str, cluster: ClusterIdentity) -> bool:
@@ -117,7 +102,6 @@ def warn_of_lost_protection(document: Document, config: Config) -> None:
         _find_severities_without_trigger,
         _find_unsent_znode_rules,
         _find_silences_of_nothing,
-        _find_dropped_limits,
     ):
         for finding in find(document, config):
             document.warning(finding.section, finding.key, finding.advice, secret=finding.is_secret)
@@ -304,27 +288,21 @@ def _is_verbatim(document: Document, section: str, key: str, item: str) -> bool:
 
 
 def _find_routes_without_the_worst(_document: Document, config: Config) -> Iterator[Finding]:
-    """Find routes that get small things of a cluster, while nobody gets its loss or its critical alerts.
+    """Find routes that get some alerts of a cluster, while nobody gets its loss.
 
     Whoever has written a `severity` has chosen that.
     """
-    list_unheard = cache(partial(_list_unheard, config, config.clusters))
     for route in config.alerts:
-        if route.severities or route.on == {"none"} or not route.notifies_firing:
+        is_chosen = route.severities or route.on == {"none"} or not route.notifies_firing
+        if is_chosen or route.asks_for("lost", Severity.CRITICAL):
             continue
-        expected = {"lost": "LOST alerts"}
-        if route.asks_for(ANY_RULE, Severity.WARNING):
-            expected[ANY_RULE] = "the other critical alerts"
-
-        for rule, what in expected.items():
-            unheard = [] if route.asks_for(rule, Severity.CRITICAL) else list_unheard(rule)
-            if names := [each.name for each in unheard if route.covers(each.identity)]:
-                advice = (
-                    f"no route gets {what} for {listed(names, _MAX_NAMED_CLUSTERS)}: add CRITICAL to a route that "
-                    f"notifies people. If that's intended, add severity = {', '.join(_list_severities(route))}"
-                )
-                yield Finding(ALERT_PREFIX + route.name, "on", advice)
-                break
+        own_clusters = (cluster for cluster in config.clusters if route.covers(cluster.identity))
+        if names := [cluster.name for cluster in _list_unheard(config, own_clusters, "lost")]:
+            advice = (
+                f"no route gets LOST alerts for {listed(names, _MAX_NAMED_CLUSTERS)}: add CRITICAL to a route that "
+                f"notifies people. If that's intended, add severity = {', '.join(_list_severities(route))}"
+            )
+            yield Finding(ALERT_PREFIX + route.name, "on", advice)
 
 
 def _list_severities(route: AlertConfig) -> list[Severity]:
@@ -356,19 +334,19 @@ def _find_severities_without_trigger(document: Document, config: Config) -> Iter
             yield Finding(section, "severity", advice)
 
 
-def _find_unsent_znode_rules(document: Document, config: Config) -> Iterator[Finding]:
-    """Find znode rules that no route gets. Whoever has written a severity below critical has chosen that."""
-    routes = {severity: _list_routes_asking_for(config, ZNODE_RULE, severity) for severity in Severity}
-    for rule in config.znode_rules:
-        section = ZNODE_RULE_PREFIX + rule.name
-        if rule.severity != Severity.CRITICAL and document.has(section, "severity"):
-            continue
+def _find_unsent_znode_rules(_document: Document, config: Config) -> Iterator[Finding]:
+    """Find critical znode rules that no route gets, although their clusters have routes."""
+    routes = [
+        route for route in config.alerts if route.notifies_firing and route.asks_for(ZNODE_RULE, Severity.CRITICAL)
+    ]
+    for rule in (each for each in config.znode_rules if each.severity == Severity.CRITICAL):
         clusters = [cluster for cluster in config.clusters if rule.covers(cluster.identity)]
-        if _covers_any(config.alerts, clusters) and not _covers_any(routes[Severity(rule.severity)], clusters):
-            is_critical_sent = _covers_any(routes[Severity.CRITICAL], clusters)
-            remedy = "severity = critical" if is_critical_sent else f"{ZNODE_RULE} to the on of a route for people"
-            advice = f"no route gets this rule: add {remedy}, or write severity = warning to only show it in zkdash"
-            yield Finding(section, "path", advice)
+        if _covers_any(config.alerts, clusters) and not _covers_any(routes, clusters):
+            advice = (
+                f"no route gets this rule: add {ZNODE_RULE} to the on of a route for people, "
+                "or write severity = warning to only show it in zkdash"
+            )
+            yield Finding(ZNODE_RULE_PREFIX + rule.name, "path", advice)
 
 
 def _find_silences_of_nothing(_document: Document, config: Config) -> Iterator[Finding]:
@@ -377,33 +355,3 @@ def _find_silences_of_nothing(_document: Document, config: Config) -> Iterator[F
             if patterns and len(list_exceptions(patterns)) == len(patterns):
                 advice = "exceptions alone silence nothing: list what is silenced before them"
                 yield Finding(SILENCE_PREFIX + silence.name, key, advice)
-
-
-def _find_dropped_limits(document: Document, config: Config) -> Iterator[Finding]:
-    """Find thresholds that take away the critical limit of the line that they override."""
-    orders = {list_sections_of_cluster(document, config.rules.selectors, each.identity) for each in config.clusters}
-    for sections in sorted({(RULES_SECTION,), *orders}):
-        for rule in rule_options().values():
-            with_option = [section for section in sections if document.has(section, rule.key)]
-            if not with_option:
-                continue
-            texts = [document.section(section)[rule.key] or "" for section in with_option]
-            overridden = texts[1] if len(texts) > 1 else rule.default
-            if advice := _advise_on_dropped_limit(rule, texts[0], overridden):
-                yield Finding(with_option[0], rule.key, advice)
-
-
-def _advise_on_dropped_limit(rule: RuleOption, text: str, overridden: str) -> str:
-    before, after = parse(rule, overridden), parse(rule, text)
-    if before is None or before.critical is None or after is None or after.critical is not None or "/" in text:
-        return ""
-
-    warning, _, duration = split_settings(rule, text)
-    _, critical, _ = split_settings(rule, overridden)
-    safe = f"{warning} / {critical} {duration}".strip()
-    try:
-        parse(rule, safe)
-    except ValueError:  # the new warning is beyond the old critical limit
-        safe = f"{warning} / LIMIT {duration}".strip()
-    intended = f"{warning} / off {duration}".strip()
-    return f"this removes the critical limit of {critical}: write {safe}, or {intended} if that's intended"

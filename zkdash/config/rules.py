@@ -124,7 +124,8 @@ def read_rules(document: Document, clusters: Sequence[ClusterIdentity], possible
 
     @cache
     def read_settings(section: str, *parents: str) -> dict[str, RuleConfig | None]:
-        return _read_rule_settings(SectionReader(document, section, list_section_options(), *parents))
+        overridden = read_settings(*parents) if parents else default_rule_settings()
+        return _read_rule_settings(document, section, overridden)
 
     by_cluster = {}
     selectors = {}
@@ -141,13 +142,13 @@ def read_rules(document: Document, clusters: Sequence[ClusterIdentity], possible
         document.error(RULES_SECTION, "clusters", f"this section is for all clusters: write [{RULES_SECTION}:NAME]")
 
     for cluster in clusters:
-        sections = list_sections_of_cluster(document, selectors, cluster)
+        sections = _list_sections_of_cluster(document, selectors, cluster)
         if sections != (RULES_SECTION,):
             by_cluster[cluster.name] = read_settings(*sections)
     return RulesConfig(read_settings(RULES_SECTION), by_cluster, selectors)
 
 
-def list_sections_of_cluster(
+def _list_sections_of_cluster(
     document: Document, selectors: Mapping[str, tuple[str, ...]], cluster: ClusterIdentity
 ) -> tuple[str, ...]:
     """Return the sections that set a cluster's rules. The first that has an option wins."""
@@ -157,8 +158,16 @@ def list_sections_of_cluster(
     return (*(section for section in sections if section in document.values), RULES_SECTION)
 
 
-def _read_rule_settings(reader: SectionReader) -> dict[str, RuleConfig | None]:
-    return {rule.name: reader.read(rule.key) for rule in rule_options().values()}
+def _read_rule_settings(
+    document: Document, section: str, overridden: Mapping[str, RuleConfig | None]
+) -> dict[str, RuleConfig | None]:
+    """Return the `overridden` settings with the changes that a section makes."""
+    settings = dict(overridden)
+    for rule in rule_options().values():
+        if rule.key in document.section(section):
+            declared = Option(rule.key, rule.default, partial(parse, rule, overridden=overridden[rule.name]))
+            settings[rule.name] = SectionReader(document, section, [declared]).read(rule.key)
+    return settings
 
 
 def default_rule_settings() -> dict[str, RuleConfig | None]:
@@ -166,8 +175,11 @@ def default_rule_settings() -> dict[str, RuleConfig | None]:
     return {rule.name: parse(rule, rule.default) for rule in rule_options().values()}
 
 
-def parse(rule: RuleOption, text: str) -> RuleConfig | None:
-    """Parse the settings of a rule; None if it's off. Raises ValueError with the allowed forms."""
+def parse(rule: RuleOption, text: str, overridden: RuleConfig | None = None) -> RuleConfig | None:
+    """Parse the settings of a rule; None if it's off. Raises ValueError with the allowed forms.
+
+    A single limit keeps the critical one of the `overridden` settings, or else the usual one.
+    """
     limits_text, has_duration, duration_text = (part.strip() for part in text.partition("for "))
     if not has_duration and (limits_text or rule.default).lower() in {"off", "no"}:
         return None
@@ -179,29 +191,20 @@ def parse(rule: RuleOption, text: str) -> RuleConfig | None:
 
     has_limits = limits_text.lower() not in _USUAL_LIMITS
     if rule.unit is not None:
-        return _parse_limits(rule, limits_text if has_limits else default_limits.strip(), for_s)
+        return _parse_limits(rule, limits_text if has_limits else default_limits.strip(), for_s, overridden)
     if has_limits:
         raise ValueError(f"write off, on, or for DURATION, such as {rule.usual}: this rule has no limit")
     return RuleConfig(for_s=for_s)
 
 
-def split_settings(rule: RuleOption, text: str) -> tuple[str, str, str]:
-    """Return the warning limit, the critical limit and "for DURATION" as they are written in valid settings."""
-    limits, word, duration = text.partition("for ")
-    if limits.strip().lower() in _USUAL_LIMITS:
-        limits = rule.usual.partition("for ")[0]
-    warning, _, critical = limits.partition("/")
-    return warning.strip(), critical.strip(), word + duration.strip()
-
-
-def _parse_limits(rule: RuleOption, text: str, for_s: float) -> RuleConfig:
+def _parse_limits(rule: RuleOption, text: str, for_s: float, overridden: RuleConfig | None) -> RuleConfig:
     """Parse "WARNING" or "WARNING / CRITICAL"."""
     parts = [part.strip() for part in text.split("/")]
     if len(parts) > 2:
         raise ValueError(_advise_on_syntax(rule))
 
     warning = _parse_limit(rule, parts[0])
-    critical = _parse_limit(rule, parts[1]) if len(parts) == 2 else None
+    critical = _parse_limit(rule, parts[1]) if len(parts) == 2 else _keep_critical_limit(rule, warning, overridden)
     if warning is None and critical is None:
         raise ValueError(f"{_advise_on_syntax(rule)}; a single off disables the rule")
 
@@ -211,6 +214,15 @@ def _parse_limits(rule: RuleOption, text: str, for_s: float) -> RuleConfig:
         if not rule.below and critical < warning:
             raise ValueError(f"the critical limit comes second and must be higher: {rule.usual}")
     return RuleConfig(warning, critical, for_s)
+
+
+def _keep_critical_limit(rule: RuleOption, warning: float | None, overridden: RuleConfig | None) -> float | None:
+    """Return the critical limit that goes with a single limit. It moves with a warning that passes it."""
+    usual_text = rule.usual.partition("for ")[0].partition("/")[2].strip()
+    critical = overridden.critical if overridden else _parse_limit(rule, usual_text or "off")
+    if warning is None or critical is None:
+        return None
+    return min(warning, critical) if rule.below else max(warning, critical)
 
 
 def _advise_on_syntax(rule: RuleOption) -> str:
@@ -278,8 +290,8 @@ class ZnodeRuleConfig:
     children > 1000, age > 1h (since its data was changed), or data matches EXPRESSION (RE2)."""
     clusters: tuple[str, ...] = option("clusters", "*", parse_selector, unset=("*",))
     """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments."""
-    severity: str = option("severity", "warning", values.one_of("critical", "warning", "info"))
-    """critical, warning or info."""
+    severity: str = option("severity", "critical", values.one_of("critical", "warning", "info"))
+    """critical, warning or info. By default, routes only get critical alerts."""
     for_s: float = option("for", "0", partial(values.seconds, low=0, high=MAX_FOR_S))
     """How long this must last: 30s, 5m, 1h."""
 

@@ -28,7 +28,7 @@ from zkdash.features.alerts.delivery_rows import build_row
         ("LOST CRITICAL RECOVERED", {"send_resolved": False}, "critical alerts"),
         ("LOST", {}, "lost sessions"),
         ("RECOVERED", {}, "recoveries from lost sessions"),
-        ("WARNING RECOVERED", {}, "lost sessions, warnings and recoveries"),
+        ("WARNING RECOVERED", {}, "critical alerts, warnings and recoveries"),
         ("*", {}, "critical alerts, warnings and recoveries"),
         ("* LOST", {"severities": frozenset({"info"})}, "info alerts"),
         ("server-*", {"severities": frozenset({"critical"})}, "server-* alerts (critical only) and recoveries"),

@@ -302,7 +302,4 @@ def _format_config_section(cluster: str, form_values: dict[str, str]) -> str:
     path = form_values["path"]
     plain_names = [name for name in path.split("/") if name.isalnum()]
     rule_name = plain_names[-1] if plain_names else "znodes"
-    return (
-        f"[rule:{rule_name}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"
-        "severity = critical\n"
-    )
+    return f"[rule:{rule_name}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"

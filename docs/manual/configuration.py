@@ -55,8 +55,8 @@ SECTION_TEXTS = {
         " See docs/reference/discovery.md."
     ),
     "zookeeper": (
-        "Defaults for all clusters. If there is no [zookeeper:NAME], this section is itself a cluster, named "
-        "zookeeper. If no servers are set anywhere, they are taken from $ASAB_ZOOKEEPER_SERVERS."
+        "Defaults for all clusters. Unless a [zookeeper:NAME] uses its servers, this section is itself a cluster, "
+        "named zookeeper. If no servers are set anywhere, they are taken from $ASAB_ZOOKEEPER_SERVERS."
     ),
     "zookeeper:NAME": (
         "A cluster to watch, with the same options as [zookeeper]. NAME consists of letters, digits, - _ and . and "

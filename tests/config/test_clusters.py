@@ -62,7 +62,9 @@ def where(config: Config) -> list[str]:
 def test_cluster_location_comes_from_the_most_specific_option(
     configured: Configured, text: str, clusters: list[str]
 ) -> None:
-    assert where(configured(text, ENVIRONMENT)) == clusters
+    config = configured(text, ENVIRONMENT)
+    assert where(config)[: len(clusters)] == clusters
+    assert len(config.clusters) == len(clusters) + len(config.origin.displaced_sections)  # see test_displaced.py
 
 
 def test_configuration_without_servers_watches_nothing(configured: Configured) -> None:

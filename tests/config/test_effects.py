@@ -216,11 +216,15 @@ def test_single_limit_keeps_the_critical_one_that_it_overrides(load, lines, rule
 
 LOSSES = [
     # the configuration, a part of the warning, and the replacements in it that the warning offers
-    ("[zookeeper] | servers = a | [zookeeper:b] | servers = b", "isn't watched", ["[zookeeper]>[zookeeper:zookeeper]"]),
+    (
+        "[zookeeper] | servers = a | [zookeeper:b] | servers = b | former_name = zookeeper",
+        "another cluster has the name zookeeper",
+        ["[zookeeper]>[zookeeper:a]", "servers = a | >"],
+    ),
     (
         "FILE[zookeeper:p] | servers = a | FILE[zookeeper:p] | servers = b",
-        "merged",
-        [":p] | servers = b>:q] | servers = b"],
+        "watched as p.duplicate-0",
+        [":p] | servers = b>:q] | servers = b", "servers = a | >"],
     ),
     (f"FILE{ROUTE} | FILE{ROUTE}2", "url = (hidden): both", [f"FILE{ROUTE} | >"]),
     (f"{PROXY} | FILE[grant:t] | groups = a | FILE[grant:t] | users = b", "merged", [":t] | users>:u] | users"]),
@@ -313,33 +317,6 @@ def test_severity_that_a_warning_offers_changes_nothing_for_the_route(load, on):
 )
 def test_line_that_loses_nothing_has_no_warning(load, text):
     assert load(text).config.warnings == ()
-
-
-def test_cluster_in_the_environment_is_not_displaced_in_silence(tmp_path):
-    configured, environ = Configured(tmp_path), {"ASAB_ZOOKEEPER_SERVERS": "first/kafka"}
-    (warning,) = configured(CLUSTERS, environ).warnings
-    assert "$ASAB_ZOOKEEPER_SERVERS = first/kafka: beside named clusters, these servers aren't watched" in warning
-
-    (unnamed,) = configured("", environ).clusters
-    cured = configured(f"{CLUSTERS}[zookeeper:zookeeper]\nservers = first/kafka\n", environ)
-    named = cured.clusters[-1]
-    assert (named.name, named.servers, named.path) == (unnamed.name, unnamed.servers, unnamed.path)
-    assert cured.warnings == ()
-
-
-@pytest.mark.parametrize(
-    ("text", "servers", "arguments"),
-    [
-        ("", "first", ()),
-        ("", "first", ("prod=zk1",)),
-        (CLUSTERS, "zk2", ()),
-        (CLUSTERS, "first:0", ()),
-        (f"{CLUSTERS}[zookeeper:a]\npath = /a\n", "first", ()),
-        (f"{CLUSTERS}[zookeeper]\nservers = zk1\n", "first", ()),
-    ],
-)
-def test_environment_that_loses_no_cluster_has_no_warning(tmp_path, text, servers, arguments):
-    assert Configured(tmp_path)(text, {"ASAB_ZOOKEEPER_SERVERS": servers}, arguments).warnings == ()
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -20,6 +21,7 @@ from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
 from zkdash.common.system import is_in_container
+from zkdash.config import load
 from zkdash.config.web import WebConfig
 from zkdash.demo import free_port
 
@@ -54,9 +56,12 @@ def test_nothing_is_added_that_would_end_the_monitoring_of_another_cluster(
     monkeypatch.setenv("ASAB_ZOOKEEPER_SERVERS", first)
     monkeypatch.setenv("HOME", str(tmp_path))
 
-    assert main(["add", f"second=127.0.0.1:{free_port()}", "-c", str(file), "--yes"]) == 1
+    assert main(["add", f"second={first}/kafka", "-c", str(file), "--yes"]) == 1
     assert file.read_text() == line + first
     assert "add [zookeeper:zookeeper], and move its servers" in capsys.readouterr().err
+
+    main(["add", f"second=127.0.0.1:{free_port()}", "-c", str(file), "--yes"])
+    assert {cluster.name for cluster in load([file], os.environ).clusters} == {"zookeeper", "second"}
 
 
 def test_failed_connection_says_what_to_check() -> None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from zkdash.access.policies import CURRENT_EDITION, MEMBER, ReaderPolicy, choose_team_view_policy
+from zkdash.common.duplicate_names import to_written_name
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
 from zkdash.common.people import People
@@ -71,7 +72,8 @@ class Grant:
             return self.is_denial or "*" in self.clusters or name in self.clusters
         if self.known_clusters is not None and name not in self.known_clusters:
             return True
-        return get_selector(self.clusters).matches_name(name)
+        selector = get_selector(self.clusters)
+        return selector.matches_name(name) or (self.is_denial and selector.matches_name(to_written_name(name)))
 
     def covers_all_matches(self, item: str) -> bool:
         """Return whether the grant covers every cluster that a pattern or tags can match."""

@@ -17,6 +17,7 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
+from zkdash.common.duplicate_names import to_written_name
 from zkdash.common.globs import unmatched
 from zkdash.common.retired_names import strip_retired_suffix
 from zkdash.common.selector_syntax import (
@@ -175,7 +176,7 @@ class ClusterSelector:
                 return False
         if self.matches_name(cluster.name) or not self._names.isdisjoint(cluster.former_names):
             return True
-        return reading is Reading.WIDE and any(map(self.matches_name, cluster.former_names))
+        return reading is Reading.WIDE and any(map(self.matches_name, _list_other_names(cluster)))
 
     def _matches_label(self, cluster: ClusterIdentity, reading: Reading) -> bool:
         """Without a label of its own, a cluster's names count as labels."""
@@ -255,8 +256,15 @@ def _is_met(requirement: Requirement, cluster: ClusterIdentity, reading: Reading
 
 
 def _list_counting_names(requirement: Requirement, cluster: ClusterIdentity, reading: Reading) -> list[str]:
-    follows_patterns = reading.follows_patterns(requirement)
-    return [cluster.name, *(name for name in cluster.former_names if follows_patterns or name in requirement.spelt_out)]
+    if reading.follows_patterns(requirement):
+        return [cluster.name, *_list_other_names(cluster)]
+    return [cluster.name, *(name for name in cluster.former_names if name in requirement.spelt_out)]
+
+
+def _list_other_names(cluster: ClusterIdentity) -> tuple[str, ...]:
+    """Return its former names and, for a duplicate, the name in its section."""
+    written_name = to_written_name(cluster.name)
+    return cluster.former_names if written_name == cluster.name else (*cluster.former_names, written_name)
 
 
 def _list_results(requirement: Requirement, cluster: ClusterIdentity, reading: Reading) -> Iterator[bool]:

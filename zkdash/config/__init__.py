@@ -32,7 +32,8 @@ from zkdash.config.clusters import (
     read_defaults_for_trials,
 )
 from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_records
-from zkdash.config.effects import warn_of_lost_protection, warn_of_unwatched_environment
+from zkdash.config.displaced import add_displaced_clusters, restore_section_of_unnamed
+from zkdash.config.effects import warn_of_lost_protection
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
 from zkdash.config.ini import ConfigError, ConfigProblem, Document
@@ -68,6 +69,7 @@ class Origin:
     def __init__(self, inputs: _Inputs, document: Document) -> None:
         self.build_with = partial(_build_with_saved, inputs)
         self.places = {section: document.location(section) for section in document.values}
+        self.displaced_sections = frozenset(document.displaced_sections)
         self.warnings = tuple(document.warnings)
         self.load_again = inputs.load_again
         self.installation = find_installation(document, inputs.environ)
@@ -207,6 +209,7 @@ def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, run
     add_saved_sections(document, saved)
     environ = inputs.environ
     kubernetes = inputs.kubernetes
+    add_displaced_clusters(document, environ)
 
     kubernetes_settings = read_kubernetes(document)
     if not document.errors:
@@ -249,11 +252,10 @@ def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, run
 
     warn_of_surprising_selections(document, config)
     warn_of_lost_protection(document, config)
-    warn_of_unwatched_environment(document, config, environ)
     warn_of_unusable_ca_variables(document, environ, has_routes=bool(config.alerts))
     return replace(
         config,
-        clusters=resolve_srv_records(clusters, inputs.dns),
+        clusters=resolve_srv_records(restore_section_of_unnamed(document, clusters), inputs.dns),
         warnings=tuple(dict.fromkeys(map(str, document.warnings))),
         warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),
         origin=Origin(inputs, document),

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection
-from glob import has_magic
 
 from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, OPTIONS
@@ -30,7 +29,7 @@ class _Source(enum.StrEnum):
 
 def withhold_credentials(document: Document) -> None:
     """Keep clusters from inheriting credentials that may not be sent to their servers, and warn of each."""
-    folder_files = _list_files_in_included_folders(document)
+    folder_files = document.list_files_in_folders()
     for section in document.list_sections(CLUSTER_PREFIX):
         source = _find_untrusted_source(document, section, folder_files)
         if source is None:
@@ -45,14 +44,6 @@ def withhold_credentials(document: Document) -> None:
             if not _are_servers_verified(document, section, source, tls_key):
                 document.values[section][key] = ""
                 _warn_of_withheld_secret(document, section, source, key)
-
-
-def _list_files_in_included_folders(document: Document) -> set[str]:
-    paths: set[str] = set()
-    for (_, pattern), files in document.includes.items():
-        if has_magic(pattern):
-            paths.update(str(file.path) for file in files)
-    return paths
 
 
 def _find_untrusted_source(document: Document, section: str, folder_files: Collection[str]) -> _Source | None:

@@ -6,7 +6,7 @@ Nothing here changes a value, or decides: it asks what decides at run time. Each
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from zkdash.common.events import Severity
@@ -15,21 +15,14 @@ from zkdash.common.paths import is_within
 from zkdash.common.selectors import ALL
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
-from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, GrantConfig
 from zkdash.config.alerts import ALERT_PREFIX, SESSION_LOSS_RULES, SILENCE_PREFIX, TRIGGERS, AlertConfig
 from zkdash.config.clusters import (
-    CLUSTER_PREFIX,
-    COMMAND_LINE,
     DEFAULTS,
-    KUBERNETES,
-    SAVED,
-    SERVERS_VARIABLE,
     ClusterConfig,
 )
-from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.grammar import always_begins_item, split_items, write_item
-from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
+from zkdash.config.ini import Document
 from zkdash.config.masking import DEFAULT_FIELDS, MASKING_LIST_TYPES, PASSWORD_FIELDS
 from zkdash.config.route_words import ANY_RULE, WORDS_BY_SEVERITY
 from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, rule_options
@@ -37,10 +30,6 @@ from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, rule_options
 if TYPE_CHECKING:
     from zkdash.config import Config
 
-ADVICE_ON_UNNAMED_CLUSTER = (
-    f"beside named clusters, [{DEFAULTS}] only has their defaults, and isn't watched itself. To keep watching it, "
-    f"add [{CLUSTER_PREFIX}{DEFAULTS}], and move its servers, path and label there"
-)
 _MAX_NAMED_CLUSTERS = 5
 _KEYS_THAT_TELL_SECTIONS_APART = frozenset(
     {"servers", "url", "url_file", "command", "users", "groups", "clusters", "path", "paths"}
@@ -91,7 +80,6 @@ def list_users_of_grant(config: Config, grant: GrantConfig) -> list[str]:
 
 def warn_of_lost_protection(document: Document, config: Config) -> None:
     for find in (
-        _find_unwatched_servers,
         _find_merged_sections,
         _find_unmasked_fields,
         _find_grants_for_others,
@@ -107,39 +95,7 @@ def warn_of_lost_protection(document: Document, config: Config) -> None:
             document.warning(finding.section, finding.key, finding.advice, secret=finding.is_secret)
 
 
-# Which clusters are watched, and which lines count
-
-
-def _find_unwatched_servers(document: Document, config: Config) -> Iterator[Finding]:
-    if not document.has(DEFAULTS, "servers") or not document.list_sections(CLUSTER_PREFIX):
-        return
-    servers = set(values.servers(document.section(DEFAULTS)["servers"] or ""))
-    have_own_servers = all(
-        cluster.section != DEFAULTS and document.has(cluster.section, "servers") for cluster in config.clusters
-    )
-    if have_own_servers and all(servers.isdisjoint(cluster.servers) for cluster in config.clusters):
-        yield Finding(DEFAULTS, "servers", ADVICE_ON_UNNAMED_CLUSTER)
-
-
-def warn_of_unwatched_environment(document: Document, config: Config, environ: Mapping[str, str]) -> None:
-    """Warn if a file's named clusters have displaced the one in $ASAB_ZOOKEEPER_SERVERS."""
-    text = environ.get(SERVERS_VARIABLE, "").strip()
-    places = [document.location(section) for section in document.list_sections(CLUSTER_PREFIX)]
-    is_none_in_files = all(place in (COMMAND_LINE, KUBERNETES, SAVED) for place in places)
-    if not text or document.has(DEFAULTS, "servers") or is_none_in_files:
-        return
-    try:
-        servers = set(values.servers(parse_connection_string(text).servers))
-    except ValueError:  # so they were never watched
-        return
-
-    if all(servers.isdisjoint(cluster.servers) for cluster in config.clusters):
-        advice = (
-            "beside named clusters, these servers aren't watched: "
-            f"write them in a [{CLUSTER_PREFIX}{DEFAULTS}], or unset the variable if that's intended"
-        )
-        place = SourceLocation("the environment")
-        document.warnings.append(ConfigProblem("", f"${SERVERS_VARIABLE}", redact(text), advice, place))
+# Which lines count
 
 
 def _find_merged_sections(document: Document, _config: Config) -> Iterator[Finding]:

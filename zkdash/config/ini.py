@@ -35,6 +35,7 @@ _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)
 _WORD = re.compile(r"[^\s,;]+")
 _FORMS_OF_RAW_LISTS = (Form.LIST, Form.PATH, Form.NAMES, Form.PAIRS)
+_KEYS_WITH_SERVERS = ("z_path", "servers")
 _MAX_NESTING = 10
 """How deeply references to other values may be nested."""
 MAX_SHOWN_CHARS = 80
@@ -68,6 +69,10 @@ class Document:
     """The values as they are written in the files that weren't included."""
     replaced_locations: dict[tuple[str, str], SourceLocation] = field(default_factory=dict)
     """Where options were set before a later file left out some of their words."""
+    replaced_sections: list[ReplacedSection] = field(default_factory=list, repr=False)
+    """Named clusters as they were before a later file gave them servers."""
+    displaced_sections: list[str] = field(default_factory=list)
+    """The sections that displaced.py has added."""
     sign_in_files: tuple[Path, ...] = ()
     """The file of `zkdash setup`, if it existed when zkdash started."""
 
@@ -88,6 +93,14 @@ class Document:
         if (section, key) in self.locations:
             return self.locations[section, key]
         return self.locations.get((section, ""), SourceLocation("the configuration"))
+
+    def list_files_in_folders(self) -> set[str]:
+        """Return the files that a pattern with wildcards has included."""
+        paths: set[str] = set()
+        for (_, pattern), files in self.includes.items():
+            if glob.has_magic(pattern):
+                paths.update(str(file.path) for file in files)
+        return paths
 
     def find_folder(self, section: str, key: str) -> Path:
         """Return the folder of the file that sets an option."""
@@ -121,6 +134,17 @@ class Document:
         if value is not None:
             value = HIDDEN if secret else redact(value)
         self.errors.append(ConfigProblem(section, key, value, advice, self.location(section, key)))
+
+
+@dataclass(frozen=True, slots=True)
+class ReplacedSection:
+    """A cluster's options with their locations. `place` has its servers, and `replaced_at` what displaces them."""
+
+    section: str
+    settings: dict[str, str | None] = field(repr=False)
+    locations: dict[str, SourceLocation]
+    place: SourceLocation
+    replaced_at: SourceLocation
 
 
 class _Variables:
@@ -194,6 +218,8 @@ def read(
 
     for section, key in _list_options(document):
         _clean_option(document, section, key, forms_by_section[section])
+    for replaced in document.replaced_sections:
+        _expand_replaced_section(document, replaced, environ, forms_by_section[replaced.section])
 
     expanded = {}
     for section, key in _list_options(document):
@@ -203,8 +229,26 @@ def read(
         document.values[section][key] = value
 
     passwords = document.section("passwords").values()
-    document.secrets = {secret for secret in (*variables.used_values, *passwords) if secret}
+    document.secrets = {secret for secret in (*document.secrets, *variables.used_values, *passwords) if secret}
     return document
+
+
+def _expand_replaced_section(
+    document: Document, replaced: ReplacedSection, environ: Mapping[str, str], forms: Mapping[str, Form]
+) -> None:
+    """Clean and expand its values as if no file had replaced them. Their errors aren't the document's."""
+    section = replaced.section
+    earlier = Document(
+        values=document.values | {section: replaced.settings},
+        locations=document.locations | {(section, key): place for key, place in replaced.locations.items()},
+    )
+    for key in replaced.settings:
+        _clean_option(earlier, section, key, forms)
+
+    variables = _Variables(earlier, environ)
+    expanded = {key: _expand_option(earlier, variables, section, key, forms.get(key)) for key in replaced.settings}
+    replaced.settings.update(expanded)
+    document.secrets |= variables.used_values
 
 
 def parse_sections(text: str) -> tuple[dict[str, dict[str, str]], list[ConfigProblem]]:
@@ -388,7 +432,25 @@ class _FileParser:
             self._parse_line(line)
 
         for (section, key), lines in self._value_lines.items():
+            if section.startswith("zookeeper:") and key in _KEYS_WITH_SERVERS:
+                self._note_replaced_section(section, key, "".join(lines))
+        for (section, key), lines in self._value_lines.items():
             self._set_option(section, key, "\n".join(lines).rstrip())
+
+    def _note_replaced_section(self, section: str, key: str, text: str) -> None:
+        """Keep what earlier files say about a cluster whose servers this one sets, unless it clearly overrides them."""
+        document = self._document
+        settings = dict(document.section(section))
+        earlier_key = next((each for each in _KEYS_WITH_SERVERS if settings.get(each)), None)
+        if earlier_key is None or not text:
+            return
+        if _VARIABLE.search(text) and not _VARIABLE.search(settings[earlier_key] or ""):
+            return  # the environment is to choose the servers
+
+        locations = {each: document.location(section, each) for each in settings}
+        replaced_at = SourceLocation(self._file, self._first_line_numbers[section, key])
+        replaced = ReplacedSection(section, settings, locations, locations[earlier_key], replaced_at)
+        document.replaced_sections.append(replaced)
 
     def _set_option(self, section: str, key: str, text: str) -> None:
         document = self._document

@@ -129,13 +129,16 @@ def _describe_failure(section: str, error: Exception) -> Problems:
 
 def _find_taken_names(own_config: Config, sections: Sections) -> Iterator[tuple[str, Problems]]:
     """A name in the files or on the command line wins. One in Kubernetes doesn't: anybody may create a Service."""
-    places = dict(own_config.origin.places) if own_config.origin else {}
+    origin = own_config.origin
+    if origin is None:
+        return
+    places = dict(origin.places)
     for cluster in own_config.clusters:
         for name in (cluster.name, *cluster.former_names):
-            places[CLUSTER_PREFIX + name] = places[cluster.section]
+            places.setdefault(CLUSTER_PREFIX + name, places.get(cluster.section, KUBERNETES))
 
     for section in sections:
-        if places.get(section, KUBERNETES) != KUBERNETES:
+        if places.get(section, KUBERNETES) != KUBERNETES and section not in origin.displaced_sections:
             yield section, {"name": f"{places[section]} has this name"}
 
 

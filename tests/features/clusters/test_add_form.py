@@ -71,17 +71,6 @@ async def test_error_is_shown_at_its_field_before_connecting(site, configure, tr
     try_cluster.assert_not_called()
 
 
-@pytest.mark.parametrize("section", ["zookeeper", "zookeeper:prod"])
-@READS
-async def test_form_warns_if_its_lines_would_end_the_monitoring_of_a_cluster(site, configure, try_cluster, section):
-    configure(f"[{section}]\nservers = a\n")
-
-    text = await post(site, name="b", servers="b")
-
-    assert "[zookeeper:b]" in text
-    assert ("would no longer be monitored" in text) == (section == "zookeeper")
-
-
 @READS
 async def test_form_that_cannot_save_says_why_and_shows_the_lines(site, configure, try_cluster) -> None:
     configure("[masking]\npaths = /vault\n[web]\nsave_in_browser = yes\n")

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from zkdash.access.audit import AuditEntry
 from zkdash.config import Config, values
-from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, DEFAULTS, KUBERNETES, ClusterConfig
+from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, KUBERNETES, ClusterConfig
 from zkdash.config.grammar import write_item
 from zkdash.config.saved import Problems
 from zkdash.config.saving import stamp_of
@@ -130,7 +130,6 @@ async def render_form(request: web.Request, form: ClusterForm, outcome: Outcome,
         outcome=outcome,
         up_name=form.saved if _is_saved_and_in_use(config, form.saved) else "",
         addition=await _find_addition(request, form.saved) if form.saved else None,
-        has_unnamed_cluster=any(each.section == DEFAULTS for each in config.clusters),
     )
 
 

@@ -61,8 +61,10 @@ from zkdash.store import Store, access, applications, events, incidents, outages
 from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.lock import lock_database
+from zkdash.store.queries import find_row
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row, to_row
+from zkdash.store.schema import feed_identity
 from zkdash.timeline.events import Event
 from zkdash.timeline.renames import RenameNotice, RetiredHistory
 from zkdash.timeline.service import EventService
@@ -399,9 +401,12 @@ class Platform:
         """Load the firing rules from the event log. Raises StartError."""
         try:
             rows = await self.store.read(incidents.find_active_conditions)
+            identity = await self.store.read(find_row, feed_identity)
         except StoreUnavailable as error:
             raise StartError(f"can't read the firing alerts: {error}") from error
 
+        if identity is not None:
+            self.apps.aliases.key = identity["namespace"].encode()  # random for each database, and never shown
         self.rules.load(from_row(FiringRule, row) for row in rows)
         self.server_rules.forget_quiet_clusters()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -91,9 +92,24 @@ async def test_upgrade_mutes_no_application_that_is_alerting(
     await desk.watch(A_WHILE)
     desk.delete(deleted)
 
+    desk.log[:] = [replace(event, subject=event.subject.partition(" #")[0]) for event in desk.log]  # it had no aliases
     await erase_histories(desk)
     await desk.watch(HOUR_MS)
     assert (desk.status.phase, desk.history_of(UNAVAILABLE)) == (Phase.MISSING, ["critical"])
+
+
+@pytest.mark.parametrize("deleted", ["none", "/flink"])
+async def test_alert_with_an_alias_lasts_through_a_restart(desk: ApplicationDesk, deleted: str) -> None:
+    desk.may_name_paths = False
+    desk.plant(tree("flink"))
+    await desk.watch()
+    desk.kill_all()
+    await desk.watch(A_WHILE)
+    desk.delete(deleted)
+
+    await desk.restart()
+    await desk.watch(A_WHILE)
+    assert desk.history_of(UNAVAILABLE) == ["critical"]
 
 
 async def test_history_does_not_apply_to_another_chroot(desk: ApplicationDesk) -> None:
@@ -346,7 +362,7 @@ async def test_retiring_closes_alerts_while_the_cluster_is_lost_and_can_be_undon
     assert desk.history_of(UNAVAILABLE) == ["critical", "unwatched", "critical"]
 
 
-async def test_applications_that_share_an_alert_without_a_path_are_told_apart(desk: ApplicationDesk) -> None:
+async def test_applications_with_aliases_are_told_apart(desk: ApplicationDesk) -> None:
     desk.may_name_paths = False
     desk.plant(tree("kafka"), "/a")
     desk.plant(tree("kafka-broker-down"), "/b")

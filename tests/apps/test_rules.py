@@ -21,12 +21,17 @@ from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.path_aliases import PathAliases
 from zkdash.common.plugins import APPLICATIONS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings, parse, rule_options
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
 
 SECOND = 1000
+
+
+ALIASES = PathAliases()
+KAFKA, OTHER = ALIASES.hide_path("kafka /kafka"), ALIASES.hide_path("kafka /other")
 
 
 async def known(name: str, kind: str) -> ClusterApplications:
@@ -41,11 +46,12 @@ class Judge:
         self.named = named
         self.config = SimpleNamespace(
             rules=RulesConfig(default_rule_settings(), {}),
-            access=SimpleNamespace(limits_paths=lambda _cluster: not self.named),
+            access=SimpleNamespace(limits_paths=lambda _cluster, _subtree: not self.named),
         )
         self.log: list[Observation] = []
         self.engine = RuleEngine(Mock(), lambda: self.config, Mock(), RuleLog(self.log.append, now=lambda: self.now))
-        self.rules = ApplicationRules(Mock(), Mock(), Mock(latest=lambda _cluster: ClusterApplications()), self.engine)
+        apps = Mock(latest=lambda _cluster: ClusterApplications(), aliases=ALIASES)
+        self.rules = ApplicationRules(Mock(), Mock(), apps, self.engine)
 
     def watch(self, applications: ClusterApplications, seconds: int, *, read: bool = True) -> None:
         """Evaluate the rules every 5 s. Unless `read` is false, the applications are read again each time."""
@@ -223,7 +229,7 @@ async def test_alert_stays_open_while_the_plugin_of_its_application_cannot_be_lo
 async def test_events_contain_no_names_if_a_grant_is_limited_to_paths() -> None:
     judge = Judge(named=False)
     judge.watch(await known("kafka-broker-down", "kafka"), 700)
-    assert {one.subject for one in judge.log} == {"kafka"}
+    assert {one.subject for one in judge.log} == {KAFKA}
     told = " ".join(one.reason for one in judge.log)
     assert "single" not in told
     assert "/kafka" not in told
@@ -236,14 +242,30 @@ def beside(first: ClusterApplications, other: ClusterApplications) -> ClusterApp
     return replace(first, statuses=(*first.statuses, moved))
 
 
-async def test_worse_of_two_unnamed_applications_decides() -> None:
-    judge = Judge(named=False)
-    judge.watch(beside(await known("kafka", "kafka"), await known("kafka-broker-down", "kafka")), 40)
-    assert list_outcomes(judge.log) == [("kafka", "open")]
+async def test_second_application_with_a_hidden_path_has_its_own_incident() -> None:
+    judge, down, up = Judge(named=False), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
+    judge.watch(beside(up, down), 40)
+    judge.watch(beside(down, down), 40)
+    judge.watch(beside(down, up), 0)
+    assert list_outcomes(judge.log) == [(OTHER, "recovered"), (KAFKA, "open")]
+
+
+async def test_stored_alert_of_a_type_stands_only_for_the_application_that_was_failing() -> None:
+    judge, down, up = Judge(named=False), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
+    earlier = Judge()
+    earlier.watch(down, 40)
+    (fired,) = earlier.log
+    judge.engine.load([FiringRule("prod", fired.rule, "kafka", Severity.CRITICAL, 0, fired.reason_phrases)])
+    judge.watch(beside(down, up), 40)
+    assert judge.log == []
+
+    judge.watch(beside(down, down), 40)
+    judge.watch(beside(up, down), 0)
+    assert judge.said() == [("app-unavailable", OTHER, Cause.FIRING), ("app-unavailable", "kafka", Cause.RESOLVED)]
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize(("named", "subject"), [(True, "kafka /kafka"), (False, "kafka")])
+@pytest.mark.parametrize(("named", "subject"), [(True, "kafka /kafka"), (False, KAFKA)], ids=["path", "alias"])
 async def test_incident_continues_when_grants_change(named: bool, subject: str, restarts: bool) -> None:
     judge, down = Judge(named=named), await known("kafka-broker-down", "kafka")
     judge.watch(down, 40)
@@ -267,14 +289,14 @@ async def test_problem_that_fires_after_a_grant_has_no_path_and_keeps_its_delay(
     judge.watch(beside(down, down), 20)
     judge.named = False
     judge.watch(beside(down, down), 10)
-    assert list_outcomes(judge.log) == [("kafka /kafka", "open"), ("kafka", "open")]
+    assert list_outcomes(judge.log) == [("kafka /kafka", "open"), (OTHER, "open")]
 
 
 async def test_open_incident_keeps_the_subject_by_which_receivers_know_it() -> None:
     judge = Judge()
     judge.watch(await known("kafka-broker-down", "kafka"), 40)
     (incident,) = track_incidents(judge.log)
-    redactor = Redactor(may_send_names=lambda _clusters: False)
+    redactor = Redactor(may_send_names=lambda _clusters, _subtree: False)
     assert redactor.redact_incident(incident).subject == "kafka /kafka"
 
 

@@ -18,6 +18,8 @@ from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, check_znodes, to_subtree
 from zkdash.common.events import Cause, Observation, Severity
+from zkdash.common.path_aliases import PathAliases
+from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.features.apps.pages import build_rule_preview
@@ -27,6 +29,7 @@ from zkdash.zookeeper import HUGE_LIST
 
 NOW = 1_800_000_000_000
 MINUTE = 60_000
+APPS = Mock(aliases=PathAliases())
 
 
 def znode(*, children: int = 0, value: bytes = b"", changed: int = NOW - 60 * MINUTE) -> Znode:
@@ -78,7 +81,7 @@ async def test_znode_rule_ignores_data_from_before_an_outage() -> None:
     soon = list[PendingRule]()
     to_log = RuleLog(log.append, now=lambda: now[0], set_pending=lambda _cluster, _kind, found: soon.extend(found))
     bus = Bus()
-    rules = ZnodeRules(bus, unused, unused, bus.rule_engine(to_log))
+    rules = ZnodeRules(bus, unused, APPS, bus.rule_engine(to_log))
     rules._watched_rules["prod", "beat"] = watched
     rules.evaluate_rules("prod")
     rules._discard_snapshots("prod")
@@ -110,7 +113,7 @@ async def test_changed_rule_is_no_recovery(
     clusters.__iter__.return_value = [SimpleNamespace(config=ClusterConfig("prod"))]
     clusters.names.return_value = ["prod"]
     bus.clusters = clusters
-    rules = ZnodeRules(bus, clusters, Mock(), bus.rule_engine(RuleLog(log.append)))
+    rules = ZnodeRules(bus, clusters, APPS, bus.rule_engine(RuleLog(log.append)))
 
     def reload(rule: ZnodeRuleConfig, *, is_connected: bool) -> None:
         bus.config = replace(bus.config, znode_rules=(rule,))
@@ -142,14 +145,16 @@ def registry(empty: Iterable[int], *, size: int = 150, **more: Any) -> Snapshot:
 class Watch:
     """Evaluates a rule about a registry on a clock of its own."""
 
-    def __init__(self, *, for_s: float = 0, firing: Iterable[str] = ()) -> None:
+    def __init__(self, *, for_s: float = 0, firing: Iterable[str] = (), denied: str = "") -> None:
         self.now = NOW
         self.log = list[Observation]()
         bus = Bus()
+        grants = (GrantConfig("no", role="none", paths=(denied,)),) if denied else ()
+        bus.config = replace(bus.config, access=AccessConfig(grants=grants))
         engine = bus.rule_engine(RuleLog(self.log.append, now=lambda: self.now))
-        self.rules = ZnodeRules(bus, Mock(), Mock(), engine)
+        self.rules = ZnodeRules(bus, Mock(), APPS, engine)
         self.rules._watched_rules["prod", "gone"] = _WatchedRule(replace(PROVIDERS, for_s=for_s), Mock())
-        engine.load(FiringRule("prod", "znode", subject, Severity.WARNING, NOW) for subject in firing)
+        engine.load(FiringRule("prod", "znode", subject, Severity.CRITICAL, NOW) for subject in firing)
 
     def see(self, snapshot: Snapshot) -> list[tuple[str, Cause]]:
         """Return what is recorded about a snapshot 30 s later."""
@@ -224,16 +229,61 @@ async def test_each_znode_has_its_own_delay_even_without_room() -> None:
     assert watch.see(registry([299], size=300)) == [(f"gone {providers(299)}", Cause.FIRING)]
 
 
-async def test_alert_without_a_path_counts_its_znodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    watch = Watch()
-    monkeypatch.setattr(watch.rules, "_may_name_paths", lambda _cluster: False)
-    assert watch.see(registry(range(150))) == [("gone", Cause.FIRING)]
-    assert watch.log[0].reason.startswith("150 znodes match the alert condition: /dubbo/s000/providers, ")
+def alias(number: int) -> str:
+    return APPS.aliases.hide_path(f"gone {providers(number)}")
 
-    assert watch.see(registry([140])) == [("gone", Cause.FIRING)]
-    assert watch.log[0].reason.startswith("/dubbo/s140/providers has 0 children")
-    assert watch.see(registry([], size=100, complete=False)) == []
-    assert watch.see(registry([], complete=False)) == [("gone", Cause.RESOLVED)]
+
+@pytest.mark.parametrize(
+    ("role", "path", "subtree", "is_hidden"),
+    [
+        ("none", "/secrets", "/services", False),
+        ("none", "/services-old", "/services", False),
+        ("none", "/services/a/b", "/services", True),
+        ("none", "/services", "/services/a", True),
+        ("none", "/secrets", "/zookeeper/quota/secrets", True),
+        ("viewer", "/services", "/services/a", False),
+        ("viewer", "/services/a", "/services", True),
+        ("viewer", "/secrets", "/services", True),
+    ],
+)
+def test_grant_hides_only_some_subtrees(role: str, path: str, subtree: str, is_hidden: bool) -> None:
+    access = AccessConfig(grants=(GrantConfig("g", role=role, paths=(path,)),))
+    assert access.limits_paths("prod", subtree) == is_hidden
+
+
+@pytest.mark.parametrize(("denied", "subject"), [("/secrets", f"gone {providers(2)}"), ("/dubbo/s009", None)])
+async def test_second_znode_has_its_own_alert_whatever_is_denied(denied: str, subject: str | None) -> None:
+    watch = Watch(denied=denied)
+    watch.see(registry([1]))
+    assert watch.see(registry([1, 2])) == [(subject or alias(2), Cause.FIRING)]
+    assert watch.see(registry([1])) == [(subject or alias(2), Cause.RESOLVED)]
+
+
+async def test_hidden_znodes_keep_their_delay_and_are_never_named() -> None:
+    watch = Watch(for_s=60, denied="/dubbo")
+    assert watch.see(registry(range(150))) == watch.see(registry(range(150))) == []
+    assert {subject for subject, _cause in watch.see(registry(range(150)))} == {"gone", *map(alias, range(100))}
+    assert not any("dubbo" in one.subject + one.reason for one in watch.log)
+
+
+def test_alias_cannot_be_made_without_the_key() -> None:
+    assert PathAliases().hide_path(f"gone {providers(1)}") != alias(1)
+
+
+@pytest.mark.parametrize("denied", ["/dubbo", ""])
+async def test_alias_lasts_through_a_restart(denied: str) -> None:
+    watch = Watch(firing=[alias(1), alias(140)], denied=denied)
+    assert watch.see(registry([1], size=100, complete=False)) == []
+    assert watch.rules._explain_if_path_changed("prod", ("znode", alias(140))) == ""
+    assert watch.see(registry([1], size=100)) == [(alias(140), Cause.RESOLVED)]
+    assert watch.see(registry([])) == [(alias(1), Cause.RESOLVED)]
+
+
+async def test_stored_alert_without_a_path_stands_only_for_the_znodes_that_were_failing() -> None:
+    watch = Watch(firing=["gone"], denied="/dubbo")
+    assert watch.see(registry([1])) == [("gone", Cause.FIRING)]  # an update of the open alert
+    assert (alias(2), Cause.FIRING) in watch.see(registry([1, 2]))
+    assert watch.see(registry([2])) == [("gone", Cause.RESOLVED)]
 
 
 @pytest.mark.parametrize(

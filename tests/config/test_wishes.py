@@ -9,7 +9,6 @@ import asab.log
 import pytest
 
 from tests.support.builders.config import Configured
-from zkdash.cli.check import describe
 from zkdash.config.asab import ASAB_OPTIONS
 
 CLUSTER = "[zookeeper:prod]\nservers = zk1\n"
@@ -120,13 +119,3 @@ def test_settings_that_work_reach_asab_without_a_warning(configured):
 )
 def test_error_for_a_wish_names_the_nearest_way(configured, text, way):
     assert way in configured.error(CLUSTER + text)
-
-
-@pytest.mark.parametrize(
-    ("denial", "when", "is_named"),
-    [("paths = /vault", "exists", True), ("paths = /vault", "missing", False), ("paths = /", "exists", False)],
-)
-def test_check_names_a_rule_whose_znodes_share_one_alert(configured, denial, when, is_named):
-    grant = f"[grant:guests]\nusers = guest\nrole = none\n{denial}\n"
-    config = configured(f"{CLUSTER}{SIGN_IN}{grant}[rule:jobs]\npath = /jobs/*\nwhen = {when}\n")
-    assert ("[rule:jobs] has one alert for all its znodes in prod" in "".join(describe(config))) is is_named

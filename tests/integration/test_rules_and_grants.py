@@ -44,17 +44,21 @@ def test_incidents_continue_when_grants_change(tree: Tree, zkdash: Callable[...,
     site.sighup()
     site.wait_for(lambda: "Configuration reloaded" in site.log, 10, "the new grant")
     tree.make("/zqhidden/three")
-    site.wait_for(lambda: open_now() == ["secrets", *named], 10, "a new incident without its path")
+    site.wait_for(lambda: len(open_now()) == 3, 10, "a new incident")
+    with_alias = open_now()[0]
+    assert with_alias.startswith("secrets #")
     assert "zqhidden" not in site.get("/api/v1/incidents", X_Forwarded_User="bob").text
 
     site.sigterm()
     site.configure(CONFIG)
     site.start()
+    named = sorted([*named, f"secrets {tree.make('/zqhidden/four')}"])
+    site.wait_for(lambda: open_now() == [with_alias, *named], 10, "the alias to outlast the restart")
     tree.client.delete(f"{tree.root}/zqhidden/three")
     site.wait_for(lambda: open_now() == named, 10, "the new incident to resolve")
     tree.client.delete(f"{tree.root}/zqhidden", recursive=True)
-    site.wait_for(lambda: open_now() == [], 10, "both incidents to resolve")
-    assert len(site.get("/api/v1/incidents", X_Forwarded_User="ada").json()["incidents"]) == 3
+    site.wait_for(lambda: open_now() == [], 10, "all incidents to resolve")
+    assert len(site.get("/api/v1/incidents", X_Forwarded_User="ada").json()["incidents"]) == 4
 
 
 def test_messages_after_a_new_grant_do_not_quote_earlier_names(tree, zkdash):
@@ -78,7 +82,7 @@ def test_messages_after_a_new_grant_do_not_quote_earlier_names(tree, zkdash):
         site.sighup()
         site.wait_for(lambda: "Configuration reloaded" in site.log, 10, "the new grant")
         tree.make("/open/two")
-        site.wait_for(lambda: was_sent("open", "firing"), 10, "the third message")
+        site.wait_for(lambda: was_sent("open /open/two", "firing"), 10, "the third message")
 
         assert (
             "a znode no longer matches the alert condition secrets" in messages()[-1]["incidents"][0]["changed_before"]

@@ -23,8 +23,8 @@ class Overflow:
     """Since when the condition has been true, by path, the oldest first."""
     shared_paths: set[str] = field(default_factory=set)
     """The znodes that share one alert, because there was no room when their delay ended."""
-    pathless_paths: set[str] = field(default_factory=set)
-    """The znodes behind the alert without a path, which stands for all of them while grants hide paths."""
+    path_by_alias: dict[str, str] = field(default_factory=dict)
+    """The znodes whose own alerts have an alias in place of their path."""
     _checked_at: int = 0
 
     def note_results(self, true_paths: Collection[str], is_unknown: Callable[[str], bool], now: int) -> None:
@@ -36,7 +36,6 @@ class Overflow:
         self.true_since = {path: since for path, since in earlier.items() if path in true_paths}
         self.true_since |= dict.fromkeys(sorted(path for path in true_paths if path not in earlier), now)
         self.shared_paths = {path for path in self.shared_paths if path in true_paths or is_unknown(path)}
-        self.pathless_paths = {path for path in self.pathless_paths if path in true_paths or is_unknown(path)}
 
     def list_unassigned(self, own_paths: Collection[str]) -> list[str]:
         """Return the znodes for which the condition is true, but that belong to no alert yet, the oldest first."""

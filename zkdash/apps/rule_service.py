@@ -17,12 +17,13 @@ from zkdash.apps.rules import (
     ApplicationEvidence,
     DataEvaluation,
     explain_dismissal,
+    list_incident_subjects,
     name_application,
     to_incident_subject,
 )
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.standing import Phase
-from zkdash.apps.subjects import assign_subjects
+from zkdash.apps.subjects import assign_subjects, pick_worst
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common import plugins
 from zkdash.common.bus import Bus, Subscriber
@@ -59,8 +60,16 @@ def _is_of_unavailable_type(subject: str) -> bool:
 class ContentRules(Service, ABC):
     """Base class of rules about the data in clusters. They are evaluated every few seconds."""
 
-    def __init__(self, bus: Bus, clusters: ClusterService, engine: RuleEngine, tracker: RuleTracker[Any]) -> None:
+    def __init__(
+        self,
+        bus: Bus,
+        clusters: ClusterService,
+        apps: ApplicationService,
+        engine: RuleEngine,
+        tracker: RuleTracker[Any],
+    ) -> None:
         self._bus = bus
+        self._apps = apps
         self._clusters = clusters
         self._engine = engine
         self._rule_log = engine.log
@@ -74,9 +83,13 @@ class ContentRules(Service, ABC):
         kept_names = self._engine.list_kept_clusters(self.tracker)
         forget_other_clusters(kept_names, self._last_false_at, self._reconfigured_keys, *further_mappings)
 
-    def _may_name_paths(self, cluster: str) -> bool:
-        """Return whether the subjects of new incidents contain paths."""
-        return may_send_names(self._engine.config().access, [cluster])
+    def _may_name(self, cluster: str, subtree: str) -> bool:
+        """Return whether the subjects of new incidents may have the paths in a subtree."""
+        return may_send_names(self._engine.config().access, [cluster], subtree)
+
+    @abstractmethod
+    def _find_subtree(self, cluster: str, subject: str) -> str:
+        """Return the subtree that somebody must see in order to read a subject."""
 
     def background(self) -> Iterable[Work]:
         return (self._evaluate_regularly,)
@@ -104,7 +117,10 @@ class ContentRules(Service, ABC):
         """
         now = self._rule_log.now()
         states, evaluations = assign_subjects(
-            self.tracker.states_by_cluster.get(cluster, {}), evaluations, may_name_paths=self._may_name_paths(cluster)
+            self.tracker.states_by_cluster.get(cluster, {}),
+            evaluations,
+            self._apps.aliases,
+            may_name_path=lambda subject: self._may_name(cluster, self._find_subtree(cluster, subject)),
         )
         self.tracker.states_by_cluster[cluster] = states
 
@@ -149,8 +165,9 @@ class ApplicationRules(ContentRules):
     """Evaluates the rules about applications, and records changes of applications in the timeline."""
 
     def __init__(self, bus: Bus, clusters: ClusterService, apps: ApplicationService, engine: RuleEngine) -> None:
-        super().__init__(bus, clusters, engine, engine.track(APPLICATION_RULES))
-        self._apps = apps
+        super().__init__(bus, clusters, apps, engine, engine.track(APPLICATION_RULES))
+        self._recovered_by_cluster: dict[str, set[RuleKey]] = {}
+        """The conditions that were seen to be false while an alert for their whole type was firing."""
         self._last_statuses_by_cluster: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
         """The last status of each application, by cluster and application key."""
         self._last_readable_by_cluster: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
@@ -164,7 +181,10 @@ class ApplicationRules(ContentRules):
 
     def _on_clusters_changed(self, _message: str) -> None:
         self._forget_removed_clusters(
-            self._last_statuses_by_cluster, self._last_readable_by_cluster, self._search_scope_by_cluster
+            self._last_statuses_by_cluster,
+            self._last_readable_by_cluster,
+            self._search_scope_by_cluster,
+            self._recovered_by_cluster,
         )
 
     def _check_cluster(self, container: ClusterContainer) -> None:
@@ -176,6 +196,10 @@ class ApplicationRules(ContentRules):
         self.evaluate_rules(container.name, self._apps.latest(container.name))
         if self._has_pending_rule(container.name):
             self._apps.read_again_soon(container.name)
+
+    def _find_subtree(self, cluster: str, subject: str) -> str:
+        _type_name, _, root = subject.partition(" ")
+        return root or "/"
 
     def _follow_configuration(self, config: ClusterConfig) -> None:
         cluster = config.name
@@ -189,16 +213,25 @@ class ApplicationRules(ContentRules):
 
     def _end_dismissed(self, cluster: str) -> None:
         """End the rules of what operators have retired or forgotten, even while the cluster can't be read."""
-        states = self.tracker.states_by_cluster.get(cluster, {})
-        if not states:
+        if not self.tracker.states_by_cluster.get(cluster):
             return
-        statuses = {to_incident_subject(status.application): status for status in self._apps.latest(cluster).statuses}
+        applications = self._apps.latest(cluster)
+        states = self._get_states_by_path(cluster, applications)
+        statuses = {to_incident_subject(status.application): status for status in applications.statuses}
+        statuses |= {self._apps.aliases.hide_path(subject): status for subject, status in statuses.items()}
 
         def explain(key: RuleKey) -> str:
             rule, subject = key
             return explain_dismissal(statuses[subject], rule, states) if subject in statuses else ""
 
         self.tracker.end_unwatched(cluster, explain)
+
+    def _get_states_by_path(self, cluster: str, applications: ClusterApplications) -> dict[RuleKey, RuleState]:
+        """Return the states of a cluster's rules, with the applications' paths in place of aliases."""
+        subjects = (to_incident_subject(status.application) for status in applications.statuses)
+        subject_by_alias = {self._apps.aliases.hide_path(subject): subject for subject in subjects}
+        states = self.tracker.states_by_cluster.get(cluster, {})
+        return {(rule, subject_by_alias.get(subject, subject)): state for (rule, subject), state in states.items()}
 
     def _has_pending_rule(self, cluster: str) -> bool:
         """Return whether a condition was true just now, but its rule isn't firing yet."""
@@ -211,18 +244,34 @@ class ApplicationRules(ContentRules):
         if applications.at is None or applications.trouble or self._rule_log.offline():
             return  # without current data, nothing can be evaluated
 
-        evidence = ApplicationEvidence(
-            applications, self._rule_log.now(), self.tracker.states_by_cluster.get(cluster, {})
-        )
-        evaluations = self.tracker.check_conditions(cluster, evidence)
+        states = self._get_states_by_path(cluster, applications)
+        evidence = ApplicationEvidence(applications, self._rule_log.now(), states)
+        evaluations = self._continue_alerts_of_types(cluster, self.tracker.check_conditions(cluster, evidence), states)
         self._note_inactive(cluster, applications)
         self._report_evaluations(cluster, evaluations, partial(self._evaluate_absence, cluster))
+
+    def _continue_alerts_of_types(
+        self, cluster: str, evaluations: Mapping[RuleKey, Evaluation], states: Mapping[RuleKey, RuleState]
+    ) -> dict[RuleKey, Evaluation]:
+        """Let a stored alert whose subject is only a type stand for each such application until that has recovered."""
+        recovered = self._recovered_by_cluster.setdefault(cluster, set())
+        merged: dict[RuleKey, Evaluation] = {}
+        for key, evaluation in evaluations.items():
+            rule, subject = key
+            type_key = (rule, subject.partition(" ")[0])
+            if type_key not in states or key in states or key in recovered:
+                merged[key] = evaluation
+                continue
+            merged[type_key] = pick_worst(merged.get(type_key, evaluation), evaluation)
+            if evaluation.is_true is False:
+                recovered.add(key)
+        return merged
 
     def _note_inactive(self, cluster: str, applications: ClusterApplications) -> None:
         """Give a leftover that is started again the rules' delays, however old the problems in its znodes are."""
         for status in applications.statuses:
             if status.phase is Phase.INACTIVE:
-                subjects = (to_incident_subject(status.application), status.application.type.name)
+                subjects = list_incident_subjects(status.application, self._apps.aliases)
                 for rule, subject in product(APPLICATION_RULES, subjects):
                     self._last_false_at[cluster, (rule.name, subject)] = status.at
 
@@ -274,6 +323,6 @@ class ApplicationRules(ContentRules):
         description = Phrase(f"{name}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
         time_note = f", sometime after {format_iso_time(unobserved_since)}" if unobserved_since is not None else ""
 
-        subject = to_incident_subject(current.application, with_path=self._may_name_paths(cluster))
+        subject = to_incident_subject(current.application, with_path=self._may_name(cluster, "/"))
         event = Observation(cluster, self._rule_log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
         self._engine.record(event, to_phrases(description, time_note))

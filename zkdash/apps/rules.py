@@ -19,6 +19,7 @@ from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, Incid
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
     from zkdash.apps.model import Problem
+    from zkdash.common.path_aliases import PathAliases
 
 RETIRED_REASON = "An operator has retired the application"
 FORGOTTEN_REASON = "An operator has chosen to forget the problem"
@@ -27,6 +28,12 @@ FORGOTTEN_REASON = "An operator has chosen to forget the problem"
 def to_incident_subject(application: Application, *, with_path: bool = True) -> str:
     """Return an application's name in incidents: "kafka /prod/kafka", or "kafka" without the path."""
     return fit_key(f"{application.type.name} {application.root}") if with_path else application.type.name
+
+
+def list_incident_subjects(application: Application, aliases: PathAliases) -> tuple[str, ...]:
+    """Return all subjects that an application's incidents may have."""
+    subject = to_incident_subject(application)
+    return subject, aliases.hide_path(subject), application.type.name
 
 
 @dataclass(frozen=True, slots=True)

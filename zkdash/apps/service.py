@@ -22,13 +22,14 @@ from zkdash.apps.memory import ApplicationKey, ApplicationMemory
 from zkdash.apps.model import Rule, Snapshot
 from zkdash.apps.parsing import build_status, build_status_without_model, find_last_change
 from zkdash.apps.reading import ApplicationReader, ApplicationWatcher
-from zkdash.apps.rules import to_incident_subject
+from zkdash.apps.rules import list_incident_subjects, to_incident_subject
 from zkdash.apps.search import LastSearch, SearchResult, add_known_applications, find_applications
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.moments import is_moment
+from zkdash.common.path_aliases import PathAliases, is_alias
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
@@ -115,6 +116,7 @@ class ApplicationService(Service):
         rules: RuleEngine,
     ) -> None:
         self.memory = memory
+        self.aliases = PathAliases()
         memory.on_dismissals_changed = self._judge_again
         self._rules = rules
         self._bus = bus
@@ -388,7 +390,7 @@ class ApplicationService(Service):
 
     def _describe_setting(self, container: ClusterContainer, application: Application) -> Setting:
         config = container.config
-        subjects = (to_incident_subject(application), to_incident_subject(application, with_path=False))
+        subjects = list_incident_subjects(application, self.aliases)
         firing_rules = self._list_firing_rules(container.name)
         return Setting(
             chroot=config.path,
@@ -530,7 +532,7 @@ def _list_unknown_subjects(subjects: Iterable[str], known: Collection[Applicatio
     for subject in sorted(set(subjects) - known_subjects):
         type_name, _, root = subject.partition(" ")
         app_type = application_types().get(type_name)
-        if app_type is None:
+        if app_type is None or is_alias(root):  # an application with an alias has a history, which has its path
             continue
         if app_type.is_one_per_cluster or not root:
             yield Application(app_type, "/", places=(), is_recognised=False)

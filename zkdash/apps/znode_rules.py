@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from glob import has_magic
@@ -23,6 +23,7 @@ from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.log import get_logger
+from zkdash.common.path_aliases import PathAliases, is_alias
 from zkdash.common.priority import in_slices
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.spans import MINUTE_MS
@@ -110,7 +111,7 @@ def _list_matches(rule: ZnodeRuleConfig, snapshot: Snapshot) -> list[str]:
 
 def _is_gone(path: str, snapshot: Snapshot) -> bool:
     """Return whether a znode that a snapshot lacks is known not to exist."""
-    if is_shortened(path):  # its real name and ancestors are unknown
+    if is_shortened(path) or is_alias(path):  # its real name and ancestors are unknown
         return snapshot.complete and not snapshot.listing_errors
 
     ancestors = paths.ancestors(path)
@@ -135,7 +136,8 @@ def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
     """Return whether a rule can have an evaluation for this path."""
     if rule.condition.counts_matches:
         return path == rule.path
-    return path == rule.path + OTHER_ZNODES or is_shortened(path) or bool(_filter_paths([path], rule.path))
+    is_unknown = is_shortened(path) or is_alias(path)
+    return path == rule.path + OTHER_ZNODES or is_unknown or bool(_filter_paths([path], rule.path))
 
 
 def _filter_paths(candidates: Iterable[str], pattern: str) -> list[str]:
@@ -258,69 +260,64 @@ class _RuleCheck:
     overflow: Overflow
     states: dict[RuleKey, RuleState]
     now: int
+    aliases: PathAliases
+    may_name_paths: bool
 
-    def evaluate(self, *, may_name_paths: bool) -> dict[str, Evaluation]:
+    def evaluate(self) -> dict[str, Evaluation]:
         """Return the evaluations by the path in their subject."""
         if self.rule.condition.counts_matches:
-            return {self.rule.path: self._evaluate_path(self.rule.path)}
+            return dict.fromkeys(self._choose_paths_for(self.rule.path), self._evaluate_path(self.rule.path))
 
         results = check_znodes(self.rule, self.snapshot, self.now)
-        shared_path = self.rule.path + OTHER_ZNODES
-        own_paths = self._find_paths_with_state(results) - {"", shared_path}
+        others = self.rule.path + OTHER_ZNODES
+        own_paths = self._find_paths_with_state(results) - {"", others}
         evaluations = {path: self._evaluate_path(path) for path in sorted(own_paths)}
 
-        # After a restart, nobody knows which znodes such alerts stand for.
-        has_forgotten_shared = self._is_firing(shared_path) and not self.overflow.shared_paths
-        has_forgotten_pathless = self._is_firing("") and not self.overflow.pathless_paths
+        # After a restart, nobody knows which znodes the shared alert stands for.
+        shared_paths = self._choose_paths_for(others)
+        has_forgotten_shared = any(map(self._is_firing, shared_paths)) and not self.overflow.shared_paths
         true_paths = {path for path, is_true in results.items() if is_true}
         self.overflow.note_results(true_paths, lambda path: self._evaluate_path(path).is_true is None, self.now)
         if has_forgotten_shared:
             self.overflow.shared_paths = true_paths - own_paths
-            self._forget_reported_summary(shared_path)
 
         new_paths = self.overflow.list_unassigned(own_paths)
-        if self._is_firing("") or not may_name_paths:
-            self.overflow.pathless_paths.update(new_paths)
-            fine_paths = (path for path, is_true in results.items() if is_true is False and path not in own_paths)
-            may_hide_some = has_forgotten_pathless and self._has_gaps()
-            evaluations |= self._evaluate_as_one(new_paths, min(fine_paths, default=""), may_hide_some=may_hide_some)
-        else:
-            own_count = sum(evaluation.is_true is not False for evaluation in evaluations.values())
-            for path in self.overflow.assign(new_paths, own_count=own_count, delay_ms=1000 * self.rule.for_s):
-                self._backdate(path, self.overflow.true_since[path])
-                evaluations[path] = self._evaluate_path(path)
+        own_count = sum(evaluation.is_true is not False for evaluation in evaluations.values())
+        for path in self.overflow.assign(new_paths, own_count=own_count, delay_ms=1000 * self.rule.for_s):
+            self._backdate(path, self.overflow.true_since[path])
+            self.overflow.path_by_alias[self._to_alias(path)] = path
+            evaluations[path] = self._evaluate_path(path)
 
-        if self.overflow.shared_paths or self._to_key(shared_path) in self.states:
-            may_hide_some = has_forgotten_shared and self._has_gaps()
-            evaluations[shared_path] = self._evaluate_shared(shared_path, may_hide_some=may_hide_some)
+        for path in shared_paths:
+            if has_forgotten_shared:
+                self._forget_reported_summary(path)
+            if self.overflow.shared_paths or self._to_key(path) in self.states:
+                may_hide_some = has_forgotten_shared and self._has_gaps()
+                evaluations[path] = self._evaluate_shared(path, may_hide_some=may_hide_some)
         return evaluations
 
-    def _find_paths_with_state(self, matching_paths: Iterable[str]) -> set[str]:
-        """Return the paths in this rule's subjects. One that was shortened is returned whole if its znode exists."""
+    def _choose_paths_for(self, pattern: str) -> list[str]:
+        """Return what follows the rule's name in an alert for several znodes: their pattern, or "" if that's hidden."""
+        firing = [path for path in (pattern, "") if self._is_firing(path)]
+        return firing or [pattern if self.may_name_paths else ""]
+
+    def _find_paths_with_state(self, matching_paths: Collection[str]) -> set[str]:
+        """Return the paths in this rule's subjects. A shortened one or an alias stays if its znode isn't known."""
         subjects = {key[1] for key in self.states if _extract_rule_name(key) == self.rule.name}
         path_by_subject = {subject: subject.partition(" ")[2] for subject in subjects}
         if any(map(is_shortened, subjects)):
             path_by_subject |= {to_subject(self.rule.name, path): path for path in matching_paths}
-        return {path_by_subject[subject] for subject in subjects}
+        paths = {path_by_subject[subject] for subject in subjects}
 
-    def _evaluate_as_one(
-        self, true_paths: Sequence[str], fine_path: str, *, may_hide_some: bool
-    ) -> dict[str, Evaluation]:
-        """Return the evaluation for the alert without a path. `fine_path`, if there is one, describes its recovery."""
-        if not true_paths:
-            if self.overflow.pathless_paths or may_hide_some:
-                return {"": UNKNOWN}
-            return {fine_path: self._evaluate_path(fine_path)} if fine_path else {}
+        aliases = set(filter(is_alias, paths))
+        known = self.overflow.path_by_alias
+        if not aliases <= known.keys():  # after a restart
+            known |= {self._to_alias(path): path for path in matching_paths}
+        self.overflow.path_by_alias = {alias: known[alias] for alias in aliases if alias in known}
+        return {known.get(path, path) for path in paths}
 
-        path, *further_paths = true_paths
-        evaluation = replace(self._evaluate_path(path), affected_count=len(true_paths))
-        if further_paths:
-            summary = f"{self._count_matching(len(true_paths))}: {listed(true_paths, _MAX_NAMED_ZNODES + 1)}"
-            return {path: replace(evaluation, summary=summary, keeps_summary_current=True)}
-
-        state = self.states.get(self._to_key(""))
-        has_reported_several = state is not None and (state.reported_count or 0) > 1
-        return {path: replace(evaluation, keeps_summary_current=has_reported_several)}
+    def _to_alias(self, path: str) -> str:
+        return self.aliases.hide_path(to_subject(self.rule.name, path)).partition(" ")[2]
 
     def _evaluate_shared(self, shared_path: str, *, may_hide_some: bool) -> Evaluation:
         true_paths = self.overflow.list_shared()
@@ -396,11 +393,11 @@ class _ZnodeTracker(RuleTracker[None]):
         """Return the reason with a replacement for people who may not see the znode that it names."""
         rule_name, _, path = change.subject.partition(" ")
         without_path = f"Rule {rule_name} is firing." if change.firing else f"Rule {rule_name} has resolved."
-        if not path or has_magic(path):
-            path = self._find_root_of_rule(cluster, rule_name)
+        if not path or is_alias(path) or has_magic(path):
+            path = self.find_root_of_rule(cluster, rule_name)
         return Phrase(reason, instead=without_path, path=path)
 
-    def _find_root_of_rule(self, cluster: str, rule: str) -> str:
+    def find_root_of_rule(self, cluster: str, rule: str) -> str:
         """Return the deepest znode whose subtree contains all that a rule can match."""
         watched = self._watched_rules.get((cluster, rule))
         if watched is None:
@@ -414,8 +411,8 @@ class ZnodeRules(ContentRules):
 
     def __init__(self, bus: Bus, clusters: ClusterService, apps: ApplicationService, engine: RuleEngine) -> None:
         self._watched_rules: dict[tuple[str, str], _WatchedRule] = {}
-        self._apps = apps
-        super().__init__(bus, clusters, engine, _ZnodeTracker(engine, self._watched_rules))
+        self._znode_tracker = _ZnodeTracker(engine, self._watched_rules)
+        super().__init__(bus, clusters, apps, engine, self._znode_tracker)
         engine.add(self.tracker)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -474,6 +471,10 @@ class ZnodeRules(ContentRules):
         elif not self._rule_log.offline():
             self.evaluate_rules(container.name)
 
+    def _find_subtree(self, cluster: str, subject: str) -> str:
+        rule_name, _, _path = subject.partition(" ")
+        return self._znode_tracker.find_root_of_rule(cluster, rule_name)
+
     def _explain_if_path_changed(self, cluster: str, key: RuleKey) -> str:
         _, subject = key
         rule_name, _, path = subject.partition(" ")
@@ -502,8 +503,16 @@ class ZnodeRules(ContentRules):
             evaluated_rules.add(watched.rule.name)
             self._note_unchecked(cluster, watched, describe_unchecked(watched.rule, watched.snapshot))
 
-            check = _RuleCheck(watched.rule, watched.snapshot, watched.overflow, states=states, now=now)
-            for path, evaluation in check.evaluate(may_name_paths=self._may_name_paths(cluster)).items():
+            check = _RuleCheck(
+                watched.rule,
+                watched.snapshot,
+                watched.overflow,
+                states=states,
+                now=now,
+                aliases=self._apps.aliases,
+                may_name_paths=self._may_name(cluster, self._find_subtree(cluster, watched.rule.name)),
+            )
+            for path, evaluation in check.evaluate().items():
                 evaluations[ZNODE_RULE, to_subject(watched.rule.name, path)] = evaluation
 
         def evaluate_absence(key: RuleKey) -> Evaluation:

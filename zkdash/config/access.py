@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
 from zkdash.common.globs import list_exceptions, unmatched
+from zkdash.common.paths import is_within
 from zkdash.common.people import People
 from zkdash.common.retired_names import is_retired
 from zkdash.common.selectors import ClusterSelector, get_selector, parse_selector
@@ -171,6 +172,13 @@ class GrantConfig:
     def covers_name(self, cluster: str) -> bool:
         return get_selector(self.name_patterns).matches_name(cluster)
 
+    def hides_part_of(self, subtree: str) -> bool:
+        """Return whether it denies any znode of a subtree, or grants less than all of them."""
+        if self.role != "none":
+            return not any(is_within(subtree, path) for path in self.paths)
+        denied_paths = add_unlikely_items(self, self.unlikely).paths
+        return any(is_within(subtree, path) or is_within(path, subtree) for path in denied_paths)
+
 
 @dataclass(frozen=True, slots=True)
 class OidcConfig:
@@ -280,9 +288,12 @@ class AccessConfig:
         ambiguous_names = frozenset(name for name, number in users_per_name.items() if number > 1)
         return replace(self, users=users, apart=ambiguous_names)
 
-    def limits_paths(self, cluster: str) -> bool:
-        """Return whether a grant covers only some paths of a cluster, so that some users may see only part of it."""
-        return any(grant.paths != ("/",) and grant.covers_name(cluster) for grant in self.grants)
+    def limits_paths(self, cluster: str, subtree: str = "/") -> bool:
+        """Return whether a grant for some paths of a cluster may hide a part of this subtree from some users."""
+        if is_within(subtree, "/zookeeper"):  # its quotas are named after all other znodes
+            subtree = "/"
+        limited_grants = (grant for grant in self.grants if grant.paths != ("/",) and grant.covers_name(cluster))
+        return any(subtree == "/" or grant.hides_part_of(subtree) for grant in limited_grants)
 
 
 def read_access(

@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
-from glob import has_magic
 
 import re2
 
@@ -298,11 +297,6 @@ class ZnodeRuleConfig:
     @property
     def selector(self) -> ClusterSelector:
         return get_selector(self.clusters)
-
-    @property
-    def has_alert_per_znode(self) -> bool:
-        """Whether several znodes can match it, and each is judged by itself."""
-        return has_magic(self.path) and not self.condition.counts_matches
 
     def covers(self, cluster: ClusterIdentity) -> bool:
         return self.selector.matches(cluster, Reading.WIDE)

@@ -159,7 +159,9 @@ class Outage:
         if not self.application_title:
             return self
         _type_name, _, root = self.subject.partition(" ")
-        subject = f"{self.application_title} at {root}" if root not in ("", "/") else self.application_title
+        subject = (
+            f"{self.application_title} at {root}" if root.startswith("/") and root != "/" else self.application_title
+        )
         predicate = incident_types()[self.rule].firing
         return replace(self, cause=f"{predicate.format(subject=subject)}.")
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from zkdash.common import released_texts
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
+from zkdash.common.path_aliases import is_alias
 from zkdash.common.sentences import Sentence
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import as_sentence
@@ -122,12 +123,12 @@ def describe_subject(rule: str, subject: str) -> str:
     """Name what a rule is about. The subject is "NAME PATH" for znodes, "TYPE ROOT" for applications, else a server."""
     if rule == ZNODE_RULE:
         _, _, path = subject.partition(" ")
-        return path or "a znode"
+        return f"znode {path}" if is_alias(path) else path or "a znode"
 
     if is_about_data(rule):
         application, _, root = subject.partition(" ")
         application = application or "an application"
-        return application if root in ("", "/") else f"{application} at {root}"
+        return application if root in ("", "/") or is_alias(root) else f"{application} at {root}"
 
     return subject or "a server"
 

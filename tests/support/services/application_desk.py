@@ -70,13 +70,14 @@ class ApplicationDesk:
         config = SimpleNamespace(
             rules=RulesConfig(default_rule_settings(), {}),
             masking=None,
-            access=SimpleNamespace(limits_paths=lambda _cluster: not self.may_name_paths),
+            access=SimpleNamespace(limits_paths=lambda _cluster, _subtree: not self.may_name_paths),
         )
         self.bus = bus = Bus()
         clusters = Mock(get=lambda _name: self.container)
         engine = RuleEngine(bus, lambda: config, clusters, RuleLog(self.log.append, now=lambda: self.now))
         self.memory = ApplicationMemory(bus, self.store)
         self.apps = ApplicationService(bus, lambda: config, clusters, self.memory, engine)
+        self.apps.aliases.key = b"of the database"
         self.apps.open_reads = lambda _container: _Server(self.znodes, self.denied, self.huge)
         self.rules = ApplicationRules(bus, clusters, self.apps, engine)
         self.rules.background = tuple

@@ -251,7 +251,6 @@ async def preview_rule(request: web.Request) -> web.Response:
     errors: dict[str, str] = {}
     rule = _parse_rule(cluster.name, form_values, errors) if form_values["when"] else None
     preview = None if rule is None else await _evaluate_now(cluster, rule)
-    limits_paths = request.app[ZKDASH].config.access.limits_paths(cluster.name)
 
     return render(
         request,
@@ -261,7 +260,6 @@ async def preview_rule(request: web.Request) -> web.Response:
         form={"typed": form_values, "problems": errors},
         examples=EXAMPLE_CONDITIONS,
         preview=preview,
-        has_one_alert=limits_paths and rule is not None and rule.has_alert_per_znode,
         config_section="" if rule is None else _format_config_section(cluster.name, form_values),
     )
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import product
 
 from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
@@ -18,6 +19,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.events import Cause
+from zkdash.common.path_aliases import redact_subject
 from zkdash.common.selectors import ALL, Reading, get_selector
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
@@ -160,8 +162,7 @@ class Reader:
         """Return the subject. That of an application or a rule about znodes is a name, and may have a path."""
         is_about_znodes = is_about_data(record.rule) or record.cause is Cause.APPLICATION
         if is_about_znodes and not self._permissions.sees_whole(record.cluster):
-            name, _, _path = record.subject.partition(" ")
-            return name
+            return redact_subject(record.subject, partial(self._permissions.sees_whole, record.cluster))
         return record.subject
 
     def _redact_reason(self, record: Event | Incident) -> str:

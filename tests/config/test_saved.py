@@ -320,12 +320,7 @@ def test_file_that_names_a_saved_cluster_is_told_why_it_cannot(filled, text):
 DAMAGE = {
     "zeros": (lambda _: "\0\0", []),
     "emptied": (lambda _: "", []),
-    "cut off": (lambda text: text[: text.rindex("[") + 5], ["prod"]),
-    "broken header": (lambda text: text.replace("[alert:hook]", "alert hook"), []),
     "newer": (lambda text: text.replace("Format 1", "Format 2"), ["prod", "hook"]),
-    "invalid value": (lambda text: text + "on = LSOT\n", ["prod"]),
-    "command": (lambda text: text + "[alert:x]\ntype = command\ncommand = true\n", ["prod", "hook"]),
-    "include": (lambda text: text + "[general]\ninclude = /etc/passwd\n", ["prod", "hook"]),
 }
 
 
@@ -352,6 +347,87 @@ def test_reload_keeps_what_a_damaged_file_had_and_a_start_uses_what_is_valid(fil
     assert not filled.config.may_have_cluster("removed")
 
 
+PROD, LAST = b"[zookeeper:prod]\nservers = zk1\n", b"[alert:last]\nurl = https://hooks.example/last\n"
+MIDDLE = f"[alert:hook]\nurl = {HOOK}\n".encode()
+MISTAKES = {
+    "invalid value": (MIDDLE + b"on = LSOT\n", 6, []),
+    "no option": (MIDDLE + b"s3cret\n", 6, []),
+    "repeated option": (MIDDLE + b"url = https://hooks.example/other\n", 6, []),
+    "unknown option": (MIDDLE + b"s3cret = 1\n", 6, []),
+    "command": (MIDDLE + b"type = command\ncommand = true\n", 6, []),
+    "not UTF-8": (MIDDLE + b"label = caf\xe9\n", 6, []),
+    "no closing bracket": (MIDDLE.replace(b"]", b""), 4, []),
+    "no opening bracket": (MIDDLE.replace(b"[", b""), 4, []),
+    "misspelt kind": (MIDDLE.replace(b"alert", b"alret"), 4, []),
+    "repeated section": (MIDDLE + b"[zookeeper:prod]\nservers = zk9\n", 6, ["hook"]),
+    "include": (MIDDLE + b"[general]\ninclude = other.conf\n", 6, ["hook"]),
+}
+
+
+@pytest.mark.parametrize(("middle", "line", "at_start"), MISTAKES.values(), ids=MISTAKES)
+def test_mistake_costs_only_its_section_names_its_line_and_outlasts_a_save(home, middle, line, at_start):
+    home.file.write_bytes(b"# Format 1\n" + PROD + MIDDLE + LAST)
+    home.start()
+    home.file.write_bytes(b"# Format 1\n" + PROD.replace(b"zk1", b"zk2") + middle + LAST)
+    for _ in range(2):
+        (warning,) = home.reload().warnings
+        assert (f"line {line}: " in warning, "s3cret" in warning) == (True, False)
+        assert (home.config.clusters[0].servers, sorted(home.names)) == ((("zk2", 2181),), ["hook", "last", "prod"])
+
+    home.change("alert:last", on="*")
+    assert (sorted(home.names), bool(home.config.saved.faults)) == (["hook", "last", "prod"], True)
+    home.start()
+    home.add("zookeeper:dev", servers="zk3")
+    assert home.names == ["prod", "dev", *at_start, "last"]
+    assert home.config.saved.may_lack_routes
+    assert [each for each in middle.splitlines() if each not in home.file.read_bytes().splitlines()] == []
+
+
+def test_line_before_the_first_section_is_kept_once(home):
+    home.file.write_bytes(b"oops\n" + PROD)
+    home.start()
+    home.add("alert:a", url=HOOK)
+    home.add("alert:b", url=HOOK)
+    assert home.names == ["prod", "a", "b"]
+    assert [home.file.read_text().count(each) for each in ("oops", "# Format")] == [1, 1]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        b"admin = Off",
+        b"admin = no",
+        b'admin = "off"\t# no AdminServer',
+        b"tls = yes  # caf\xe9\n# caf\xe9",
+        b"  zk2,\n  zk3/kafka",
+        b"session_timeout = 20s\napp = kafka:/a\n  patroni:/b",
+    ],
+)
+def test_edit_by_hand_means_what_it_means_in_a_configuration_file(home, lines):
+    (expected,) = home.start((PROD + lines).decode(errors="replace")).clusters
+    home.file.write_bytes(PROD + lines)
+    (cluster,) = home.start("").clusters
+    assert (cluster.is_watched_like(expected), home.config.warnings) == (True, ())
+
+
+def test_form_gets_plain_values_and_keeps_valid_options_that_it_lacks(home):
+    home.file.write_bytes(PROD + b"tls = yes  # since May\nowner = ops\nprobe_every = often\n")
+    assert home.start().saved.sections["zookeeper:prod"]["tls"] == "yes"
+    assert home.change("zookeeper:prod", servers="zk1").clusters[0].owner == "ops"
+
+
+def test_rename_overwrites_no_receiver_that_has_an_error(filled):
+    filled.file.write_text(filled.file.read_text() + "on = LSOT\n")
+    filled.reload()
+    filled.change("zookeeper:prod", "zookeeper:orders", servers="zk1, zk2")
+    assert ("LSOT" in filled.file.read_text(), filled.names) == (True, ["orders", "hook"])
+
+
+def test_edit_that_was_not_reloaded_is_not_overwritten(filled):
+    filled.file.write_text(filled.file.read_text() + "on = *\n")
+    assert "was edited" in refusal(filled.add, "alert:new", url=HOOK).problems[""]
+
+
 @pytest.mark.parametrize(
     ("saved", "cluster", "routes"),
     [
@@ -370,7 +446,7 @@ def test_invalid_section_is_kept_by_other_saves_until_its_form_repairs_it(filled
     filled.start()
     assert not filled.reload().saved.damage, "nobody has changed it since the start"
     filled.add("zookeeper:dev", servers="zk3")
-    assert filled.start().saved.sections["alert:hook"]["on"] == "LOST,\nLSOT"
+    assert filled.start().saved.sections["alert:hook"]["on"] == "LOST, LSOT"
     assert not filled.change("alert:hook", on="LOST").saved.faults
 
 

@@ -176,7 +176,7 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     takes_links = options.keep_links or current.is_private
     owner, titles = _write_store(current.store_url, lambda store: _note_setup(store, admin.name, takes_links))
     if current.web.save_in_browser == "auto" and not os.path.lexists(files.saved):
-        saved.write_sections(files.saved, {})
+        saved.write_text(files.saved, saved.format_file([]))
 
     say(f"{admin.name} is an admin. The settings are in {files.sign_in}.")
     _report_links(owner, titles, url)

@@ -20,12 +20,12 @@ def read_toml(module: str, name: str) -> Any:
     return tomllib.loads(Path(module).with_name(name).read_text(encoding="utf-8"))
 
 
-def write_file(path: Path, text: str, mode: int = 0o600) -> None:
+def write_file(path: Path, text: str, mode: int = 0o600, *, errors: str = "strict") -> None:
     """Replace a file's text atomically. Its owner, group, mode and symbolic links stay. Raises OSError."""
     target = path.resolve()
     descriptor, temporary = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}.")  # with mode 0600
     try:
-        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        with os.fdopen(descriptor, "w", encoding="utf-8", errors=errors) as file:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())

@@ -43,7 +43,7 @@ from zkdash.config.named_files import FileContents, LastValid, NamedFiles, read_
 from zkdash.config.options import read_section
 from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_rules, read_znode_rules
 from zkdash.config.saved import Saved, Sections
-from zkdash.config.saved_sections import add_saved_sections, build_with_saved, find_invalid_edit, find_saved
+from zkdash.config.saved_sections import add_saved_sections, build_with_saved, find_saved
 from zkdash.config.sections import SECTIONS, check_names, check_references, is_valid_section
 from zkdash.config.selections import warn_of_surprising_selections
 from zkdash.config.sign_in_file import find_installation, override_listen, read_with_sign_in
@@ -159,14 +159,12 @@ def load(
     )
     previous = last_valid.get(SAVED_SECTIONS)
     config = _build_with_saved(inputs, find_saved(document, environ, previous), NamedFiles(last_valid))
-    if previous and (damage := find_invalid_edit(config.saved, previous)):
-        config = _build_with_saved(inputs, Saved(config.saved.path, previous, damage), NamedFiles(last_valid))
 
     if config.origin:
         config.origin.named_files.forget_unused()
     last_valid[_INCLUDED_TEXTS] = document.included_texts
     last_valid[_SIGN_IN_FILES] = document.sign_in_files
-    last_valid[SAVED_SECTIONS] = config.saved.sections
+    last_valid[SAVED_SECTIONS] = config.saved.valid_sections
     return config
 
 

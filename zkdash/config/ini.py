@@ -12,7 +12,8 @@ import os
 import re
 import stat
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from pathlib import Path
 
 from zkdash.common.words import abridge
@@ -31,6 +32,7 @@ from zkdash.config.named_files import NamedFiles
 from zkdash.config.text_files import file_text
 
 _SECTION = re.compile(r"\[\s*(?P<name>[^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
+_HEADER_WITHOUT_BRACKET = re.compile(r"(?:zookeeper|alert)[: ][\w.-]+\]?")
 _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)
 _WORD = re.compile(r"[^\s,;]+")
@@ -252,20 +254,60 @@ def _expand_replaced_section(
 
 
 def parse_sections(text: str) -> tuple[dict[str, dict[str, str]], list[ConfigProblem]]:
-    """Return the sections of a text that have no syntax error, and the errors. Only $$ is expanded."""
+    """Return the sections of a text that have options, and the syntax errors. Only $$ is expanded."""
     document = Document()
     _FileParser(document, "").parse(text)
-
-    for error in document.errors:  # the lines after it may belong to another section
-        earlier = [section for section in document.values if document.location(section).line <= error.place.line]
-        if earlier:
-            document.values[earlier[-1]].clear()
-
-    sections = {}
-    for section, settings in document.values.items():
-        if settings:
-            sections[section] = {key: (value or "").replace("$$", "$") for key, value in settings.items()}
+    sections = {section: _undouble_dollars(settings) for section, settings in document.values.items() if settings}
     return sections, document.errors
+
+
+def _undouble_dollars(settings: Mapping[str, str | None]) -> dict[str, str]:
+    return {key: (value or "").replace("$$", "$") for key, value in settings.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class SectionText:
+    """A section as it's written, up to the next one. `section` is "" if its header is missing, invalid or repeated.
+
+    `line_by_key` has the lines in the file, and that of the header under "".
+    """
+
+    section: str
+    text: str = field(repr=False)
+    settings: dict[str, str] = field(repr=False)
+    line_by_key: dict[str, int]
+    errors: tuple[ConfigProblem, ...]
+
+
+def split_sections(text: str) -> list[SectionText]:
+    """Parse each section of a text by itself, so that an error stays within it. Only $$ is expanded."""
+    whole = _FileParser(Document(), "")
+    whole.parse(text)
+    lines = text.split("\n")
+    starts = sorted({1, *whole.header_lines})
+
+    parts = []
+    first_line_by_section: dict[str, int] = {}
+    for start, end in pairwise([*starts, len(lines) + 1]):
+        part = _parse_section_text("\n".join(lines[start - 1 : end - 1]), start)
+        first_line = first_line_by_section.setdefault(part.section, start)
+        if part.section and first_line != start:
+            message = f"[{redact(part.section)}] is repeated; it's also on line {first_line}"
+            part = replace(part, section="", errors=(ConfigProblem("", "", None, message, SourceLocation("", start)),))
+        if part.section or part.errors:  # and not only the comments before the first section
+            parts.append(part)
+    return parts
+
+
+def _parse_section_text(text: str, first_line: int) -> SectionText:
+    document = Document()
+    _FileParser(document, "", first_line).parse(text)
+
+    has_invalid_header = any(error.place.line == first_line for error in document.errors)
+    section = "" if has_invalid_header else next(iter(document.values), "")
+    settings = _undouble_dollars(document.section(section))
+    line_by_key = {key: document.location(section, key).line for key in settings} | {"": first_line}
+    return SectionText(section, text, settings, line_by_key, tuple(document.errors))
 
 
 def add_section(
@@ -413,10 +455,12 @@ class _FileParser:
     Continuation lines of an invalid line are skipped, too, because they may be part of a secret.
     """
 
-    def __init__(self, document: Document, file: str) -> None:
+    def __init__(self, document: Document, file: str, first_line: int = 1) -> None:
         self._document = document
         self._file = file
-        self._line_number = 0
+        self._line_number = first_line - 1
+        self.header_lines: list[int] = []
+        """The lines that begin a section, or were meant to."""
         self._section = ""
         self._has_reported_stray_line = False
         self._key_indent = 0
@@ -472,8 +516,11 @@ class _FileParser:
             self._continuable_value_lines.append(text)
         elif header := _SECTION.match(text):
             self._continuable_value_lines = None
+            self.header_lines.append(self._line_number)
             self._begin_section(header, text)
         elif text:
+            if _HEADER_WITHOUT_BRACKET.fullmatch(text):
+                self.header_lines.append(self._line_number)
             self._key_indent = indent
             self._continuable_value_lines = self._begin_option(text)
 
@@ -496,9 +543,7 @@ class _FileParser:
         section = self._section
         if not section:
             if not self._has_reported_stray_line:
-                self._add_error_at_current_line(
-                    "a line before the first [section]: write one above it, such as [zookeeper:prod]"
-                )
+                self._add_error_at_current_line(_advise_on_line_without_section(text))
             self._has_reported_stray_line = True
             return []
 
@@ -518,6 +563,12 @@ class _FileParser:
 
     def _add_error_at_current_line(self, message: str) -> None:
         self._document.add_source_error(SourceLocation(self._file, self._line_number), message)
+
+
+def _advise_on_line_without_section(text: str) -> str:
+    if _HEADER_WITHOUT_BRACKET.fullmatch(text):
+        return "a section's name needs both brackets, such as [zookeeper:prod]"
+    return "a line before the first [section]: write one above it, such as [zookeeper:prod]"
 
 
 def _continues_value(value_lines: list[str], line: str) -> bool:

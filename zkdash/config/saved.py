@@ -2,24 +2,28 @@
 
 It has ordinary sections, but it's no include. The web server writes it, so it's trusted as little as a form: it can
 only add whole sections with a few options, it has no variables, and the other files must be valid without it.
+People edit it by hand, too. An error costs only its own section, whose text stays until somebody repairs it.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import unicodedata
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from zkdash.common.files import write_file
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.config import values
 from zkdash.config.alerts import ALERT_PREFIX
 from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.clusters import CLUSTER_PREFIX
-from zkdash.config.ini import parse_sections, redact
+from zkdash.config.ini import SectionText, printable, redact, split_sections
 from zkdash.config.saved_urls import find_url_problem
+from zkdash.config.sections import find_forms
 from zkdash.config.store import FILE_NAME, find_state_folder
 from zkdash.config.text_files import file_text
 
@@ -34,28 +38,58 @@ KEYS_BY_KIND = {
     "zookeeper": ("label", "servers", "path", "tls", "auth", "sasl", "tags", "former_name", "record", "admin"),
     "alert": ("url", "secret", "on", "clusters"),
 }
+"""The options in the forms."""
+FURTHER_KEYS_BY_KIND = {
+    "zookeeper": (
+        "runbook", "owner", "session_timeout", "timeout", "probe", "probe_every", "probe_full_every", "sync_every",
+        "commit_every", "app", "app_every",
+    ),
+    "alert": (
+        "label", "severity", "for", "group_wait", "group_interval", "repeat_interval", "send_resolved", "weekly",
+        "active", "time_zone", "mention",
+    ),
+}  # fmt: skip
+"""What people may add by hand, because it runs no program, names no file or route, and makes zkdash contact nobody."""
 SECRET_KEYS = ("auth", "sasl", "url", "secret")
 _HEADER = f"""\
 # Format {FORMAT}
-# zkdash writes this file, and doesn't keep comments. It has secrets.
+# zkdash writes this file. It has secrets. A section loses its comments when its form is saved.
 # To take a section over, copy it into your own configuration.
 """
 _FORMAT_LINE = re.compile(r"# Format (\d{1,9})$", re.MULTILINE)
-_ADMIN_PORT_OR_OFF = re.compile(r"off|http://\{host\}:\d+/commands")
+_ADMIN_URL_WITH_PORT = re.compile(r"http://\{host\}:\d+/commands")
+_KEEP_INVALID_BYTES = "surrogateescape"
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _CONTROL_CATEGORIES = frozenset({"Cc", "Cs", "Zl", "Zp"})
 
 
 @dataclass(frozen=True, slots=True)
+class Part:
+    """A section in the file, with its `syntax_error`. `section` is "" unless it's known which one that is."""
+
+    section: str
+    text: str = field(repr=False)
+    settings: Settings = field(repr=False)
+    line_by_key: Mapping[str, int] = field(compare=False)
+    syntax_error: str = field(default="", compare=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Saved:
-    """What was saved. `damage` says why the file can't be used as it is.
+    """What was saved. `damage` says why the whole file can't be used as it is.
 
     `problems` has the sections that aren't in use, and `taken` those of them whose name the other files have.
+    `parts` are what the file has, and `previous` the sections that were in use before it was read. Those that are
+    `kept` have their previous settings, because of that error in the file.
     `off_reason` is a sentence about why nothing can be saved, and `cluster_off_reason` about why no cluster can.
     """
 
     path: Path | None = None
     sections: Sections = field(default_factory=dict, repr=False)
     damage: str = ""
+    parts: tuple[Part, ...] = ()
+    previous: Sections = field(default_factory=dict, repr=False, compare=False)
+    kept: Mapping[str, str] = field(default_factory=dict)
     problems: Mapping[str, Problems] = field(default_factory=dict)
     taken: frozenset[str] = frozenset()
     off_reason: str = "Saving in the browser is off."
@@ -71,20 +105,33 @@ class Saved:
         return {section: next(iter(problems.values())) for section, problems in self.problems.items()}
 
     @property
+    def valid_sections(self) -> Sections:
+        return {name: each for name, each in self.sections.items() if name in self.taken or name not in self.problems}
+
+    @property
+    def _file_errors(self) -> list[str]:
+        """What is wrong outside the known sections, so that any section may be missing."""
+        if self.damage:
+            return [self.damage]
+        return [part.syntax_error for part in self.parts if not part.section]
+
+    @property
     def faults(self) -> list[str]:
-        """The unused sections that nobody has taken over, and the file itself if it's damaged."""
-        sections = [section for section in self.problems if section not in self.taken]
-        return [*sections, str(self.path)] if self.damage else sections
+        """The sections with errors that nobody has taken over, and the file itself if it has others."""
+        sections = [section for section in (*self.problems, *self.kept) if section not in self.taken]
+        return [*sections, str(self.path)] if self._file_errors else sections
 
     @property
     def may_lack_routes(self) -> bool:
-        return bool(self.damage) or any(section.startswith(ALERT_PREFIX) for section in self.faults)
+        return bool(self._file_errors) or any(section.startswith(ALERT_PREFIX) for section in self.faults)
 
     def may_lack_cluster(self, name: str) -> bool:
-        return bool(self.damage) or CLUSTER_PREFIX + name in self.faults
+        return bool(self._file_errors) or CLUSTER_PREFIX + name in self.faults
 
     def describe_trouble(self) -> list[str]:
-        lines = [f"{self.path}: {self.damage}"] if self.damage else []
+        lines = [f"{self.path}: {error}" for error in self._file_errors]
+        for section, reason in self.kept.items():
+            lines.append(f"{self.path}: [{section}] has an error, so zkdash keeps its previous settings: {reason}")
         for section, reason in self.unused.items():
             lines.append(f"{self.path}: [{redact(section)}] isn't in use: {reason}")
         return lines
@@ -100,42 +147,75 @@ def find_own_file(store_url: str, environ: Mapping[str, str], suffix: str) -> Pa
 
 
 def read_saved(path: Path, previous: Sections | None = None) -> Saved:
-    """If the file is damaged, return the `previous` sections, or without them, those that can be read."""
+    """`previous` are the sections in use. They stay if the whole file is damaged."""
+    previous = previous or {}
     if not os.path.lexists(path):
         damage = "this file is missing: restore it, or save a cluster or receiver to write it again" if previous else ""
-        return Saved(path, previous or {}, damage)
-
-    sections, damage = _read_sections(path)
-    return Saved(path, previous if damage and previous else sections, damage)
-
-
-def _read_sections(path: Path) -> tuple[Sections, str]:
+        return Saved(path, previous, damage)
     try:
-        text = file_text(path)
+        text = file_text(path, errors=_KEEP_INVALID_BYTES)
     except ValueError as error:
-        return {}, str(error)
+        return Saved(path, previous, str(error))
+    return parse_saved(path, text, previous)
+
+
+def parse_saved(path: Path, text: str, previous: Sections) -> Saved:
     if not text:
-        return {}, 'this file is empty: restore it, or write a comment such as "# none" into it'
+        return Saved(path, previous, 'this file is empty: restore it, or write a comment such as "# none" into it')
 
-    sections, errors = parse_sections(text)
     written_format = _FORMAT_LINE.match(text)
-    if written_format and int(written_format[1]) > FORMAT:
-        return sections, "a newer zkdash wrote this file: upgrade zkdash to change it"
-    if errors:
-        return (
-            sections,
-            f"line {errors[0].place.line} is neither a [section] nor a new option of one: correct it, and reload",
-        )
-    return sections, ""
+    is_newer = written_format is not None and int(written_format[1]) > FORMAT
+    damage = "a newer zkdash wrote this file: upgrade zkdash to change it" if is_newer else ""
+    if damage and previous:
+        return Saved(path, previous, damage)
+
+    parts = tuple(map(_read_part, split_sections(text)))
+    sections = {part.section: part.settings for part in parts if part.section}
+    if not all(part.section for part in parts):  # a section that is missing may be the one whose header is invalid
+        sections |= {section: settings for section, settings in previous.items() if section not in sections}
+    return Saved(path, sections, damage, parts, previous)
 
 
-def write_sections(path: Path, sections: Sections) -> None:
+def _read_part(written: SectionText) -> Part:
+    section = written.section
+    errors = [(error.place.line, error.allowed) for error in written.errors]
+    if section and (problem := _find_forbidden_section(section)):
+        (reason,) = problem.values()
+        errors.insert(0, (written.line_by_key[""], reason))
+        section = ""
+
+    settings = {}
+    for key, value in written.settings.items():
+        with_form = _clean_for_form(section, key, value)
+        if _INVALID_BYTE.search(key + with_form):
+            errors.append((written.line_by_key[key], "not UTF-8 text: save the file in this encoding"))
+        else:
+            settings[key] = with_form
+
+    syntax_error = "line {}: {}".format(*errors[0]) if errors else ""
+    text = written.text.removeprefix(_HEADER).strip()
+    return Part(section, text, settings, written.line_by_key, printable(syntax_error))
+
+
+def _clean_for_form(section: str, key: str, value: str) -> str:
+    """Return a keyword or a list on one line, without comments and quotes, so that its form reads it as the loader."""
+    is_in_form = key in KEYS_BY_KIND.get(section.partition(":")[0], ())
+    form = find_forms(section, {}).get(key) if is_in_form else None
+    if form not in (Form.WORD, Form.LIST, Form.SERVERS):
+        return value
+
+    text = _clean(value, form).replace("\t", " ").replace(",\n", ", ")
+    has_unclear_lines = key == "clusters" and has_tag_syntax(text)  # they may mean "and" or "or"
+    return text if has_unclear_lines else text.replace("\n", " ")
+
+
+def write_text(path: Path, text: str) -> None:
     """Raises OSError."""
-    write_file(path, format_file(sections))
+    write_file(path, text, errors=_KEEP_INVALID_BYTES)
 
 
-def format_file(sections: Sections) -> str:
-    return "\n".join([_HEADER, *(format_section(section, settings) for section, settings in sections.items())])
+def format_file(section_texts: Iterable[str]) -> str:
+    return "\n".join([_HEADER, *(text.rstrip() + "\n" for text in section_texts)])
 
 
 def format_section(section: str, settings: Settings) -> str:
@@ -146,20 +226,29 @@ def format_section(section: str, settings: Settings) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def find_forbidden(section: str, settings: Settings) -> Problems:
-    """Return what only a configuration file may have. Both the forms and the file pass this."""
+def _find_forbidden_section(section: str) -> Problems:
     kind, _, name = section.partition(":")
     if kind not in KEYS_BY_KIND:
         return {"": "only clusters and receivers can be saved"}
-
-    problems = {}
     try:
         values.name(name)
     except ValueError as error:
-        problems["name"] = str(error)
+        return {"name": str(error)}
+    return {}
+
+
+def find_forbidden(section: str, settings: Settings) -> Problems:
+    """Return what only a configuration file may have. Both the forms and the file pass this."""
+    kind = section.partition(":")[0]
+    problems = dict(_find_forbidden_section(section))
+    if kind not in KEYS_BY_KIND:
+        return problems
+
     for key, value in settings.items():
+        if key in FURTHER_KEYS_BY_KIND[kind]:
+            continue
         if key not in KEYS_BY_KIND[kind]:
-            problems[""] = "it has an option that needs a configuration file"
+            problems[key] = "this option is unknown, or needs a configuration file"
         elif problem := _find_forbidden_value(key, value):
             problems[key] = problem
 
@@ -177,9 +266,15 @@ def _find_forbidden_value(key: str, value: str) -> str:
         return find_url_problem(_clean(value, Form.EXACT))
     if key == "sasl" and ":" not in value:
         return "enter a user and a password. Kerberos needs a configuration file"
-    if key == "admin" and not _ADMIN_PORT_OR_OFF.fullmatch(value):
-        return "enter a port, or off. Other addresses need a configuration file"
+    if key == "admin" and not _is_off_or_own_admin_server(value):
+        return "write off, or http://{host}:PORT/commands. Other addresses need a configuration file"
     return ""
+
+
+def _is_off_or_own_admin_server(text: str) -> bool:
+    with contextlib.suppress(ValueError):
+        return all(map(_ADMIN_URL_WITH_PORT.fullmatch, values.admin_urls(text)))
+    return False
 
 
 def _clean(value: str, form: Form) -> str:

@@ -12,8 +12,8 @@ from zkdash.common.log import get_logger
 from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, SAVED
 from zkdash.config.connection_strings import parse_connection_string
-from zkdash.config.ini import ConfigError, ConfigProblem, Document, add_section, redact
-from zkdash.config.saved import SAVED_SUFFIX, Problems, Saved, Sections, find_forbidden, find_own_file, read_saved
+from zkdash.config.ini import ConfigError, ConfigProblem, Document, add_section
+from zkdash.config.saved import SAVED_SUFFIX, Part, Problems, Saved, Sections, find_forbidden, find_own_file, read_saved
 from zkdash.config.sections import find_forms
 from zkdash.config.sign_in_file import is_restart_due
 
@@ -36,7 +36,7 @@ _NOT_INHERITED = {
 
 
 def find_saved(document: Document, environ: Mapping[str, str], previous: Sections | None) -> Saved:
-    """Read the file that belongs to a document's database. `previous` is what it had at the last load."""
+    """Read the file that belongs to a document's database. `previous` was valid at the last load."""
     path = find_own_file(document.section("store").get("url") or "", environ, SAVED_SUFFIX)
     if path is None or (document.section("web").get("save_in_browser") or "").lower() == "no":
         return Saved(path)
@@ -72,24 +72,62 @@ def build_with_saved(saved: Saved, build: Callable[[Sections], Config], environ:
         raise ConfigError(tuple(_explain_reference(each, saved) for each in error.errors), error.includes) from None
 
     taken = dict(_find_taken_names(own_config, saved.sections))
-    problems = dict(taken)
-    for section, settings in saved.sections.items():
-        if section not in taken and (forbidden := find_forbidden(section, settings)):
-            problems[section] = forbidden
-
-    usable = _UsableSections(own_config, build)
-    usable.add([(section, settings) for section, settings in saved.sections.items() if section not in problems])
+    saved = replace(saved, taken=frozenset(taken))
+    config, problems = _add_usable_sections(own_config, saved, build)
+    if kept := _find_invalid_edits(saved, problems):
+        previous_sections = {section: saved.previous[section] for section in kept}
+        saved = replace(saved, sections={**saved.sections, **previous_sections}, kept={**saved.kept, **kept})
+        config, problems = _add_usable_sections(own_config, saved, build)
 
     off_reason = _explain_why_off(own_config, saved, environ)
     saved = replace(
         saved,
-        problems=problems | usable.problems,
-        taken=frozenset(taken),
+        problems=taken | problems,
         off_reason=off_reason,
         cluster_off_reason=off_reason or _explain_why_no_clusters(own_config),
     )
-    warnings = (*usable.config.warnings, *saved.describe_trouble(), *_warn_of_file(own_config, saved))
-    return replace(usable.config, saved=saved, warnings=warnings)
+    warnings = (*config.warnings, *saved.describe_trouble(), *_warn_of_file(own_config, saved))
+    return replace(config, saved=saved, warnings=warnings)
+
+
+def _add_usable_sections(
+    own_config: Config, saved: Saved, build: Callable[[Sections], Config]
+) -> tuple[Config, dict[str, Problems]]:
+    """Also return the problems of the other sections, with their lines if they are in the file."""
+    part_by_section = {part.section: part for part in saved.parts if part.section not in saved.kept}
+    usable = _UsableSections(own_config, build)
+    syntax_errors: dict[str, Problems] = {}
+    candidates = []
+    for section, settings in saved.sections.items():
+        part = part_by_section.get(section)
+        if section in saved.taken:
+            continue
+        if part and part.syntax_error:
+            syntax_errors[section] = {"": part.syntax_error}
+        elif forbidden := find_forbidden(section, settings):
+            usable.problems[section] = forbidden
+        else:
+            candidates.append((section, settings))
+    usable.add(candidates)
+
+    problems = {section: _add_lines(each, part_by_section.get(section)) for section, each in usable.problems.items()}
+    return usable.config, syntax_errors | problems
+
+
+def _add_lines(problems: Problems, part: Part | None) -> Problems:
+    if part is None:
+        return problems
+    return {key: f"line {part.line_by_key.get(key, part.line_by_key[''])}: {text}" for key, text in problems.items()}
+
+
+def _find_invalid_edits(saved: Saved, problems: Mapping[str, Problems]) -> dict[str, str]:
+    """Return the error of each section that was in use until somebody edited it in the file."""
+    edited = [
+        part.section
+        for part in saved.parts
+        if part.section in saved.previous and (part.syntax_error or part.settings != saved.previous[part.section])
+    ]
+    return {section: next(iter(problems[section].values())) for section in edited if section in problems}
 
 
 class _UsableSections:
@@ -102,15 +140,20 @@ class _UsableSections:
         self._accepted: dict[str, Mapping[str, str]] = {}
 
     def add(self, sections: Sequence[tuple[str, Mapping[str, str]]]) -> None:
-        """Add all at once, or else by halves, so that an invalid section takes no other with it."""
+        """Add all at once, or else those without errors, so that an invalid section takes no other with it."""
         if not sections:
             return
         try:
             self.config = self._build(self._accepted | dict(sections))
         except Exception as error:
-            if len(sections) == 1:
+            errors = error.errors if isinstance(error, ConfigError) else ()
+            if invalid := {each.section for each in errors} & dict(sections).keys():
+                for section in sorted(invalid):
+                    self.problems[section] = {each.key: each.allowed for each in errors if each.section == section}
+                self.add([(section, settings) for section, settings in sections if section not in invalid])
+            elif len(sections) == 1:
                 section, _settings = sections[0]
-                self.problems[section] = _describe_failure(section, error)
+                self.problems[section] = {"": errors[0].allowed if errors else _describe_crash(section, error)}
             else:
                 half = len(sections) // 2
                 self.add(sections[:half])
@@ -119,12 +162,10 @@ class _UsableSections:
             self._accepted.update(sections)
 
 
-def _describe_failure(section: str, error: Exception) -> Problems:
-    if isinstance(error, ConfigError):
-        return {each.key if each.section == section else "": each.allowed for each in error.errors}
+def _describe_crash(section: str, error: Exception) -> str:
     reason = type(error).__name__  # its text may contain a secret
     L.error("A saved section can't be read.", struct_data={"section": section, "error": reason})
-    return {"": f"zkdash failed while it read this section ({reason})"}
+    return f"zkdash failed while it read this section ({reason})"
 
 
 def _find_taken_names(own_config: Config, sections: Sections) -> Iterator[tuple[str, Problems]]:
@@ -156,14 +197,6 @@ def _explain_reference(error: ConfigProblem, saved: Saved) -> ConfigProblem:
             advice = f"{name} was saved in the browser, and your files must be valid alone: copy its section into them"
             return replace(error, allowed=f"{error.allowed}. {advice}")
     return error
-
-
-def find_invalid_edit(saved: Saved, previous: Sections) -> str:
-    """Return what is wrong with a section that somebody has changed in the file since the last load; or ""."""
-    for section, reason in saved.unused.items():
-        if section not in saved.taken and previous.get(section) != saved.sections[section]:
-            return f"[{redact(section)}] has an error, so zkdash keeps the previous content: {reason}"
-    return ""
 
 
 def _explain_why_off(own_config: Config, saved: Saved, environ: Mapping[str, str]) -> str:

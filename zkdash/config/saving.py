@@ -18,15 +18,19 @@ from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.ini import ConfigProblem
 from zkdash.config.named_files import LastValid, NamedFiles
 from zkdash.config.saved import (
+    FURTHER_KEYS_BY_KIND,
+    KEYS_BY_KIND,
     SECRET_KEYS,
+    Part,
     Problems,
     Saved,
     Sections,
     Settings,
     format_file,
     format_section,
+    parse_saved,
     read_saved,
-    write_sections,
+    write_text,
 )
 from zkdash.config.text_files import MAX_FILE_BYTES
 
@@ -86,17 +90,24 @@ def try_edit(running: Config, edit: Edit) -> Trial:
     The other files aren't read, so edits that nobody has signalled are neither applied nor in the way.
     """
     origin = _get_origin(running)
-    config = _build(running, _apply_edit(running, edit), dict(origin.named_files.last_valid))
+    edited = (edit.section, edit.old_section)
+    saved = Saved(
+        running.saved.path,
+        _apply_edit(running, edit),
+        parts=tuple(part for part in running.saved.parts if part.section and part.section not in edited),
+        kept={section: error for section, error in running.saved.kept.items() if section not in edited},
+    )
+    config = _build(running, saved, dict(origin.named_files.last_valid))
 
     if problems := config.saved.problems.get(edit.section):
-        raise Refused(problems)
+        raise Refused(_fit_to_form(edit.section, problems))
     for section, reason in config.saved.unused.items():
         if section not in running.saved.problems:
             raise Refused({"": f"[{section}] would stop working: {reason}"})
 
     known = {(each.section, each.key, each.allowed) for each in origin.warnings}
     new = [each for each in _get_origin(config).warnings if (each.section, each.key, each.allowed) not in known]
-    return Trial(config, _to_problems(new, edit.section))
+    return Trial(config, _fit_to_form(edit.section, _to_problems(new, edit.section)))
 
 
 def save_edit(running: Config, edit: Edit) -> Config:
@@ -106,24 +117,49 @@ def save_edit(running: Config, edit: Edit) -> Config:
     off_reason = saved.cluster_off_reason if is_new_or_changed_cluster else saved.off_reason
     if off_reason or saved.path is None:
         raise Refused({"": off_reason})
-    _check_file_is_unchanged(saved.path, saved.sections)
+    _check_file_is_unchanged(saved.path, saved.parts)
 
     trial = try_edit(running, edit)
     if trial.warnings and not edit.despite_warnings:
         raise Refused(trial.warnings, is_warning=True)
 
-    sections = trial.config.saved.sections
-    if len(format_file(sections).encode()) > MAX_FILE_BYTES:
+    text = format_file(_list_section_texts(saved, edit, trial.config.saved.sections))
+    if len(text.encode(errors="replace")) > MAX_FILE_BYTES:
         raise Refused({"": f"nothing was saved, because {saved.path} would exceed {MAX_FILE_BYTES >> 20} MiB"})
     try:
-        write_sections(saved.path, sections)
+        write_text(saved.path, text)
     except OSError as error:
         reason = (error.strerror or type(error).__name__).lower()
         raise Refused({"": f"nothing was saved, because {saved.path} can't be written: {reason}"}) from None
 
     last_valid = _get_origin(running).named_files.last_valid
-    last_valid[SAVED_SECTIONS] = sections
-    return _build(running, sections, last_valid)
+    config = _build(running, parse_saved(saved.path, text, trial.config.saved.valid_sections), last_valid)
+    last_valid[SAVED_SECTIONS] = config.saved.valid_sections
+    return config
+
+
+def _list_section_texts(saved: Saved, edit: Edit, sections: Sections) -> Iterator[str]:
+    """Yield the file's sections after an edit. Those that it doesn't change stay as they are, with their errors."""
+    if not saved.parts:  # the file may have been deleted
+        yield from (format_section(section, settings) for section, settings in sections.items())
+        return
+
+    edited_texts = [] if edit.settings is None else [format_section(edit.section, sections[edit.section])]
+    for part in saved.parts:
+        if part.section == (edit.old_section or edit.section):
+            yield from edited_texts
+            edited_texts = []
+        elif sections.get(part.section) == saved.sections.get(part.section) or part.section in saved.faults:
+            yield part.text
+        else:  # a receiver that follows a rename
+            yield format_section(part.section, sections[part.section])
+    yield from edited_texts
+
+
+def _fit_to_form(section: str, problems: Problems) -> Problems:
+    """Show the problems of options that the form lacks as those of the whole section."""
+    fields = ("", "name", *KEYS_BY_KIND.get(section.partition(":")[0], ()))
+    return dict((key, text) if key in fields else ("", f"{key}: {text}") for key, text in problems.items())
 
 
 def _get_origin(config: Config) -> Origin:
@@ -132,20 +168,20 @@ def _get_origin(config: Config) -> Origin:
     return config.origin
 
 
-def _build(running: Config, sections: Sections, last_valid: LastValid) -> Config:
+def _build(running: Config, saved: Saved, last_valid: LastValid) -> Config:
     origin = _get_origin(running)
     named_files = NamedFiles(last_valid, origin.named_files.contents)
-    return origin.build_with(Saved(running.saved.path, sections), named_files, running)
+    return origin.build_with(saved, named_files, running)
 
 
-def _check_file_is_unchanged(path: Path, sections: Sections) -> None:
+def _check_file_is_unchanged(path: Path, parts: tuple[Part, ...]) -> None:
     """Don't overwrite what somebody has written into the file, or may still repair."""
     if not os.path.lexists(path):
         return
     on_disk = read_saved(path)
     if on_disk.damage:
         raise Refused({"": f"nothing was saved, so that {path} can be repaired: {on_disk.damage}"})
-    if on_disk.sections != sections:
+    if on_disk.parts != parts:
         raise Refused({"": f"nothing was saved, because {path} was edited: reload the configuration, and try again"})
 
 
@@ -173,7 +209,8 @@ def _apply_edit(running: Config, edit: Edit) -> Sections:
 
     if edit.section != old_section:
         _check_name_is_free(running, edit.section, old_section)
-    settings = _complete_settings(edit.settings, sections.get(old_section, {}))
+    typed = {**edit.settings, **_list_further_settings(running.saved, old_section)}
+    settings = _complete_settings(typed, sections.get(old_section, {}))
     if not old_section:
         return {**sections, edit.section: settings}
 
@@ -193,6 +230,13 @@ def _check_name_is_free(running: Config, section: str, old_section: str) -> None
             raise Refused({"name": "a cluster with this name already exists: choose another one"})
         if cluster.section != old_section and section in (CLUSTER_PREFIX + name for name in cluster.former_names):
             raise Refused({"name": f"this is a former name of {cluster.name}: choose another one"})
+
+
+def _list_further_settings(saved: Saved, section: str) -> Settings:
+    """Return the valid options that somebody has added by hand, and that the form lacks."""
+    keys = FURTHER_KEYS_BY_KIND.get(section.partition(":")[0], ())
+    invalid = saved.problems.get(section, {})
+    return {key: value for key, value in saved.sections.get(section, {}).items() if key in keys and key not in invalid}
 
 
 def _complete_settings(typed: Settings, old: Settings) -> Settings:

@@ -18,7 +18,7 @@ from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, check_znodes, to_subtree
 from zkdash.common.events import Cause, Observation, Severity
-from zkdash.common.path_aliases import PathAliases
+from zkdash.common.path_aliases import PathAliases, redact_subject
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
@@ -343,3 +343,11 @@ def test_applications_can_be_named_or_switched_off(tmp_path: Path) -> None:
     assert named.applications == (("kafka", "/prod/kafka"), ("patroni", "/db"))
     assert configured("[zookeeper:prod]\nservers = a\napp = off\n").clusters[0].applications is None
     assert "TYPE is one of" in configured.error("[zookeeper:prod]\nservers = a\napp = kafak:/prod\n")
+
+
+@pytest.mark.parametrize(
+    ("subject", "shown"),
+    [("r /open/a", "r /open/a"), ("r /secrets/a", "r"), ("r /open/* (other znodes)", "r"), ("r #1f", "r #1f")],
+)
+def test_subject_keeps_only_an_alias_or_a_visible_path(subject: str, shown: str) -> None:
+    assert redact_subject(subject, lambda subtree: subtree.startswith("/open")) == shown

@@ -353,3 +353,9 @@ def test_check_names_those_in_the_users_file_to_whom_a_grant_applies(load, tmp_p
     config = load(f"{grant}!eve").config
     assert ("  applies to ada\n" in describe(config), config.warnings) == (True, ())
     assert "evee matches no user: did you mean eve?" in load(f"{grant}!evee").config.warnings[0]
+
+
+@pytest.mark.parametrize(("subjects", "muted"), [("jobs", ["jobs /a", "jobs #1f"]), ("*, !jobs", ["jobs2 /a"])])
+def test_silence_that_names_a_rule_or_a_type_means_all_its_subjects(load, subjects, muted):
+    effect = load(f"{SILENCE} | subjects = {subjects}")
+    assert [each for each in ("jobs /a", "jobs #1f", "jobs2 /a") if not effect.list_routes("znode", each)] == muted

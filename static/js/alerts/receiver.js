@@ -2,6 +2,7 @@
 import { copyText } from "../copy.js";
 import { announce } from "../lib/dom.js";
 import { request } from "../lib/request.js";
+import { holdButtonUntil } from "../send-once.js";
 
 const TYPING_PAUSE_MS = 400;
 
@@ -130,5 +131,5 @@ document.addEventListener("submit", (event) => {
   const { target: form, submitter } = event;
   if (form.id !== "receiver-form" || !["test", "copy"].includes(submitter?.value)) return;
   event.preventDefault();
-  (submitter.value === "copy" ? copyLines(form) : sendTest(form, submitter.value)).catch(showFailure);
+  holdButtonUntil(event, (submitter.value === "copy" ? copyLines(form) : sendTest(form, submitter.value)).catch(showFailure));
 });

@@ -2,6 +2,7 @@
 import { copyText } from "../copy.js";
 import { announce } from "../lib/dom.js";
 import { request } from "../lib/request.js";
+import { endOfNavigation, holdButtonUntil } from "../send-once.js";
 
 const CONNECTION_FIELDS = ["servers", "tls", "credentials", "user", "password", "admin"];
 const STEPS_THAT_TEST = ["test", "save"];
@@ -25,6 +26,7 @@ function readConnection() {
 /** Run one request at a time, and not during a click, whose button would move away. */
 function enqueue(job) {
   queue = queue.then(() => pointerRelease).then(job).catch(showFailure);
+  return queue;
 }
 
 function showFailure(error) {
@@ -101,7 +103,11 @@ async function takeStep(step) {
 
   try {
     const { url, fresh } = await post(step, abort.signal);
-    if (url) return location.assign(url);
+    if (url) {
+      const leaving = endOfNavigation();
+      location.assign(url);
+      return leaving;
+    }
     await show(fresh);
   } finally {
     runningTest = null;
@@ -148,7 +154,7 @@ document.addEventListener("keydown", (event) => {
 document.addEventListener("submit", (event) => {
   if (event.target !== findForm()) return;
   event.preventDefault();
-  if (!event.submitter || isSubmitting) return;
+  if (!event.submitter) return;
 
   const isOutdated = event.submitter.value === "save-untested" && readConnection() !== testedConnection;
   const step = isOutdated ? "save" : event.submitter.value;
@@ -158,10 +164,10 @@ document.addEventListener("submit", (event) => {
   }
   isSubmitting = true;
   runningTest?.abort.abort();
-  enqueue(async () => {
+  holdButtonUntil(event, enqueue(async () => {
     await takeStep(step).finally(() => { isSubmitting = false; });
     findForm().querySelector("[aria-invalid]")?.focus();
-  });
+  }));
 });
 
 document.addEventListener("pointerdown", () => {

@@ -1,5 +1,6 @@
 // The Share dialog. form[data-shares] creates a link, shows it there and copies it. Without JavaScript, it opens a page.
 import { copyText } from "../copy.js";
+import { holdButtonUntil } from "../send-once.js";
 import "./picker.js";
 
 const dialog = document.getElementById("share");
@@ -36,13 +37,11 @@ async function submitForm(event) {
 
   event.preventDefault();
   if (!dialog.contains(form)) content.replaceChildren();
-  const button = event.submitter ?? {};
-  button.disabled = true;
   const creating = createLink(form);
   const copying = copyText(creating);
+  holdButtonUntil(event, creating);
   // Without a link, the dialog shows the form's errors.
   await creating.catch(() => {});
-  button.disabled = false;
 
   if (await copying) content.querySelector("[data-copied]").hidden = false;
 }

@@ -47,6 +47,7 @@ class Preview:
     period: Period | None
     """Its first occurrence."""
     is_of_whole_cluster: bool
+    names_data_loss: bool
     cluster_count: int = 0
     cluster_labels: str = ""
     unmatched: Sequence[str] = ()
@@ -78,6 +79,7 @@ async def build_preview(
         schedule=schedule,
         period=await asyncio.to_thread(schedule.find_first_period, now_ms()) if schedule else None,
         is_of_whole_cluster=matchers.matches_every_problem,
+        names_data_loss=matchers.names_data_loss,
         cluster_count=len(clusters),
         cluster_labels=listed([cluster.label for cluster in clusters], _MAX_NAMED_CLUSTERS) if clusters else "",
         unmatched=[] if "clusters" in problems else describe_unmatched(matchers.clusters, identities),

@@ -10,14 +10,14 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 from aiohttp import web
 
 from zkdash.alerts.incidents import QUORUM_AT_RISK, SERVER_DOWN, Incident
-from zkdash.alerts.silences import Matchers
+from zkdash.alerts.silences import Matchers, SilenceDraft, limit_to_present_failure
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import listed
 from zkdash.ensemble.names import name_servers_briefly
 from zkdash.features.alerts.silence_schedule import DEFAULT_DURATION
 from zkdash.features.alerts.silence_scopes import Scope, is_outage, list_scopes
-from zkdash.features.alerts.silence_subjects import list_offered_servers
+from zkdash.features.alerts.silence_subjects import list_covered_clusters, list_offered_servers
 from zkdash.rules.catalog import is_about_data
 from zkdash.web.components.silenced import is_outage_sent
 from zkdash.web.core.query import parse_id
@@ -39,6 +39,7 @@ class Choice:
     subjects: str
     rules: str
     scope: str
+    spares_total_failure: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +103,12 @@ def _list_alerts(visible: Visible, clusters: Sequence[str]) -> list[Incident]:
     return [*open_alerts.values(), *pending]
 
 
+def limit_draft(visible: Visible, draft: SilenceDraft) -> SilenceDraft:
+    """Return a draft that lets a worse failure through than the one that it's made for."""
+    alerts = _list_alerts(visible, list_covered_clusters(visible, draft.matchers))
+    return limit_to_present_failure(draft, alerts, now_ms())
+
+
 def _to_choice(visible: Visible, scope: Scope, clusters: Sequence[str]) -> Choice:
     affected = {name for alert in scope.alerts for name in visible.alerts.list_affected_clusters(alert)}
     matchers = replace(scope.matchers, clusters=tuple(name for name in clusters if name in affected))
@@ -110,10 +117,12 @@ def _to_choice(visible: Visible, scope: Scope, clusters: Sequence[str]) -> Choic
     for name in matchers.clusters:
         if status := visible.unfiltered.ensemble.latest(name):
             server_names |= name_servers_briefly(status)
+    draft = limit_to_present_failure(SilenceDraft(matchers, reason="", author=""), scope.alerts, now_ms())
     return Choice(
         subjects=listed(list(dict.fromkeys(server_names.get(each, each) for each in scope.subjects)), _MAX_NAMED),
         rules=", ".join(map(format_rule_name, matchers.rules)) or _RULES_OF_SERVERS,
         scope=_encode_scope(matchers),
+        spares_total_failure=draft.matchers.spares_total_failure,
     )
 
 

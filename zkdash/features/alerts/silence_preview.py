@@ -26,6 +26,7 @@ class SilencePreview:
     limits: str
     alert_count: int
     leaves_out_paths: bool
+    spares_total_failure: bool
     warnings: Sequence[str]
 
 
@@ -39,6 +40,7 @@ def preview_silence(visible: Visible, matchers: Matchers) -> SilencePreview:
         limits=_describe_limits(matchers),
         alert_count=_count_muted_alerts(visible.unfiltered, matchers, clusters),
         leaves_out_paths=not all(names.issuperset(list_paths(name)) for name in clusters),
+        spares_total_failure=matchers.spares_total_failure,
         warnings=list_warnings(visible, matchers),
     )
 

@@ -37,7 +37,7 @@ from zkdash.features.alerts.cluster_picker import (
     read_form_with_picker,
 )
 from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
-from zkdash.features.alerts.silence_dialog import apply_scope, assess_outage, list_choices, render_dialog
+from zkdash.features.alerts.silence_dialog import apply_scope, assess_outage, limit_draft, list_choices, render_dialog
 from zkdash.features.alerts.silence_preview import preview_silence
 from zkdash.features.alerts.silence_schedule import (
     CUSTOM_FIELDS,
@@ -306,7 +306,10 @@ async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
     elif form.lacks_servers:
         problems["servers"] = _CHOOSE_SERVER
     elif not matchers.is_empty:
-        preview = preview_silence(visible_to(request), matchers)
+        draft = SilenceDraft(matchers, reason="", author="")
+        if schedule is not None:
+            draft = replace(draft, starts_at=schedule.starts_at, window=schedule.window)
+        preview = preview_silence(visible_to(request), limit_draft(visible_to(request), draft).matchers)
     return fragment(
         "alerts/_silence_preview.html", preview=preview, schedule=schedule, period=period, problems=problems, now=now
     )
@@ -427,7 +430,8 @@ class SilenceForm:
             self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
 
     def parse_matchers(self) -> Matchers:
-        return Matchers(**{name: self._parse_patterns(name) for name in MATCHER_FIELDS}, covers_consequences=True)
+        filters = {name: self._parse_patterns(name) for name in MATCHER_FIELDS}
+        return Matchers(**filters, covers_consequences=True, spares_total_failure=False)
 
     def _parse_patterns(self, name: str) -> tuple[str, ...]:
         text = read_text_field(self.typed, name, MAX_LIST_LENGTH, self.problems)
@@ -444,7 +448,8 @@ class SilenceForm:
 
 async def save_draft(request: web.Request, draft: SilenceDraft) -> Silence:
     """Create a silence that somebody has entered. Raises ValueError with a readable message."""
-    return await request.app[ZKDASH].alerts.actions.add_silence(make_lasting(request, draft))
+    draft = limit_draft(visible_to(request), make_lasting(request, draft))
+    return await request.app[ZKDASH].alerts.actions.add_silence(draft)
 
 
 def make_lasting(request: web.Request, draft: SilenceDraft) -> SilenceDraft:
@@ -518,7 +523,7 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))
 
-    matchers = Matchers(**patterns_by_field, covers_consequences=True)
+    matchers = Matchers(**patterns_by_field, covers_consequences=True, spares_total_failure=False)
     if matchers.is_empty and not errors:
         errors["matchers"] = 'matchers is empty: choose what to silence; {"clusters": ["*"]} matches every cluster.'
     return matchers

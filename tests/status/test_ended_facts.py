@@ -66,7 +66,7 @@ def test_maintenance_is_not_listed_after_its_end(silence, covered_until):
 )
 def test_alert_is_no_longer_shown_as_muted_after_its_silence(ends_at, ended_at, is_over):
     row = {"silence_id": 1, "incident_id": 1, "at": T0, "reason": "upgrade", "ends_at": ends_at, "ended_at": ended_at}
-    (mute,) = _group_mutes([1], [row], LATER)[1]
+    (mute,) = _group_mutes([1], [{**row, "is_maintenance": False}], LATER)[1]
     assert mute.over == is_over
 
 

@@ -33,6 +33,7 @@ class SilencedIncident:
     at: int
     reason: str
     over: bool
+    is_maintenance: bool = False
 
 
 @dataclass(frozen=True, slots=True)

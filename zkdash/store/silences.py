@@ -121,9 +121,9 @@ async def find_muted_incidents(connection: Connection, silence_id: int) -> list[
 
 
 def select_mutes(incident_ids: Collection[int]) -> Select[Any]:
-    """Select the silences that muted these incidents: rows of `mutes`, with each silence's reason and end."""
+    """Select the silences that muted these incidents: rows of `mutes`, with each silence's reason, kind and end."""
     return (
-        select(mutes, silences.c.reason, silences.c.ended_at, silences.c.ends_at)
+        select(mutes, silences.c.reason, silences.c.is_maintenance, silences.c.ended_at, silences.c.ends_at)
         .join(silences, silences.c.id == mutes.c.silence_id)
         .where(mutes.c.incident_id.in_(incident_ids))
         .order_by(mutes.c.at)

@@ -40,6 +40,7 @@ from zkdash.web.components.notified import (
 )
 from zkdash.web.components.open_alerts import (
     group_open_alerts,
+    is_in_maintenance,
     is_silenced,
     list_alerts_to_acknowledge,
     list_open_alerts,
@@ -82,6 +83,7 @@ class IncidentRow:
     needs_acknowledgement: bool
     to_acknowledge: Sequence[Incident]
     is_silenced: bool
+    is_in_maintenance: bool
     silence: Silence | None
     """A visible silence that covers all main incidents or, unless `is_silenced`, any incident."""
     last_data_at: int | None
@@ -127,7 +129,7 @@ class IncidentRow:
 
     @property
     def can_unsilence(self) -> bool:
-        """Whether one click may end the silence: it covers no other clusters, and doesn't recur."""
+        """Whether the row offers to end the silence: it covers no other clusters, and doesn't recur."""
         silence = self.silence
         if silence is None or not self.is_silenced or silence.window or silence.source is SilenceSource.CONFIG:
             return False
@@ -385,6 +387,8 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible.unfiltered),
         to_acknowledge=to_acknowledge,
         is_silenced=is_row_silenced,
+        is_in_maintenance=is_row_silenced
+        and all(is_in_maintenance(each, visible.unfiltered) for each in _list_main_incidents(group)),
         silence=silence,
         last_data_at=alerts.find_time_of_last_data(first),
         has_common_reason=_has_common_reason(group),
@@ -443,7 +447,7 @@ def _list_main_incidents(group: IncidentGroup) -> list[Incident]:
 def _find_silence_of_all(
     alerts: VisibleAlerts, incidents: Sequence[Incident], data: _NotificationData
 ) -> Silence | None:
-    for silence in data.silences:
+    for silence in sorted(data.silences, key=lambda silence: not silence.is_maintenance):
         if all(find_silences_of_incident([silence], incident, alerts.names_of_clusters) for incident in incidents):
             return silence
     return None

@@ -45,7 +45,7 @@ from zkdash.features.alerts.tabs import read_tabs
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove, format_amount
 from zkdash.rules.rule import IncidentType, Rule
-from zkdash.web.components.open_alerts import is_silenced, list_open_alerts
+from zkdash.web.components.open_alerts import is_in_maintenance, is_silenced, list_open_alerts
 from zkdash.web.components.unheard import build_unheard_notice
 from zkdash.web.core.elements import render_again
 from zkdash.web.core.query import Query
@@ -106,6 +106,7 @@ class Firing:
     unrouted_count: int
     """How many belong to a problem that no route matches."""
     is_silenced: bool
+    is_in_maintenance: bool
 
     @property
     def severity(self) -> Severity:
@@ -303,6 +304,7 @@ class RuleList:
             receivers_of_problem=self._merge_routes(routes_of_problems),
             unrouted_count=sum(not routes for routes in routes_of_problems),
             is_silenced=all(is_silenced(alert, self._visible.unfiltered) for alert in alerts),
+            is_in_maintenance=all(is_in_maintenance(alert, self._visible.unfiltered) for alert in alerts),
         )
 
     def _merge_routes(self, groups: Iterable[set[str]]) -> list[str]:

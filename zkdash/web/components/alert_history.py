@@ -152,6 +152,8 @@ def _list_silence_entries(records: NotificationRecords, about: Incident | None) 
     entry_by_silence: dict[int, Entry] = {}
     for mute in sorted(mutes, key=lambda mute: mute.at):
         text = f"Silenced: {mute.reason}" if mute.reason else f"Muted by silence {mute.silence_id}"
+        if mute.is_maintenance:
+            text = f"In maintenance: {mute.reason}" if mute.reason else "In maintenance"
         href = url_for_silence(mute.silence_id)
         entry = Entry(at=mute.at, kind=EntryKind.NOTIFICATIONS, icon="bell-off", text=text, href=href)
         entry_by_silence.setdefault(mute.silence_id, entry)

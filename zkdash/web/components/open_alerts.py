@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence, Set
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
+from zkdash.alerts.silences import find_silences_of_incident
 from zkdash.common.events import Severity
 from zkdash.ensemble.names import map_to_brief_names
 from zkdash.rules.catalog import is_about_data
@@ -64,6 +65,14 @@ def is_silenced(alert: Incident, dashboard: Dashboard) -> bool:
     """Return whether a silence of its cluster covers an open alert."""
     current = dashboard.alerts.current.get(alert.cluster)
     return current.silence is not None or alert.id in current.silenced_ids
+
+
+def is_in_maintenance(alert: Incident, dashboard: Dashboard) -> bool:
+    """Return whether planned maintenance alone covers an open alert."""
+    lookup = dashboard.alerts.names
+    paths = map(dashboard.alerts.current.get, lookup.affected_clusters(alert))
+    silences = [silence for path in paths for silence in path.maintenance_silences]
+    return bool(find_silences_of_incident(silences, alert, lookup))
 
 
 def is_wholly_silenced(alert: Incident, related: Iterable[Incident], dashboard: Dashboard) -> bool:

@@ -37,7 +37,7 @@ from zkdash.timeline.wording import is_momentary
 from zkdash.web.components import chronology
 from zkdash.web.components.alert_history import EntryKind
 from zkdash.web.components.applications import find_application, summarize_problems
-from zkdash.web.components.open_alerts import is_wholly_silenced
+from zkdash.web.components.open_alerts import is_in_maintenance, is_wholly_silenced
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, is_named_with_duration, name_excuse
 from zkdash.web.core import ZKDASH, Live, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -113,6 +113,7 @@ async def render_outage_page(
         max_alerts=MAX_ALERTS_SHOWN,
         incident=open_alert,
         is_silenced=open_alert is not None and is_wholly_silenced(open_alert, report.alerts, visible.unfiltered),
+        is_in_maintenance=open_alert is not None and is_in_maintenance(open_alert, visible.unfiltered),
         clusters=visible.alerts.list_affected_clusters(open_alert) if open_alert else (),
         next_step=_advise(visible, open_alert) if open_alert and policy.advice else "",
         application_problems=_describe_application(visible, open_alert) if open_alert else "",

@@ -78,6 +78,12 @@ def test_upkeep_of_the_first_path_as_servers_freeze_does_not_delay_the_record(up
     assert record["span"].start == pytest.approx(WARM_UP_S, abs=3)
 
 
+@pytest.mark.parametrize(("maintenance_s", "kind"), [(12, "downtime"), (22, "planned")])
+def test_outage_that_the_session_survives_is_only_planned_if_most_of_it_was(maintenance_s, kind):
+    steps = (f"maintain {maintenance_s}", 10, "freeze 1 2", 14, "start 1 2", 30)
+    assert [record["kind"] for record in list_records(play_and_judge(write(*steps)))] == [kind]
+
+
 def test_server_that_was_restarted_behind_a_closed_tunnel_is_blamed():
     steps = ("cut refuse", 5, "kill 1", 20, "start 1", 15, "mend", 30)
     assert describe(play_and_judge(write(*steps, voters=1))) == [("downtime", "Down", "ensemble")]

@@ -124,7 +124,7 @@ async def _apply_evidence(sources: Sources, tracked: TrackedOutage, now: int) ->
     if story.whose is not FaultLocation.ZKDASH:
         outage = date_outage(outage, story, evidence)
         if tracked.outage.is_disconnect and not outage.is_disconnect:  # it has ended, so the tracker won't see it again
-            outage = replace(outage, is_planned=await _began_in_maintenance(sources, outage))
+            outage = replace(outage, is_planned=await _was_mostly_planned(sources, outage))
     elif not outage.is_disconnect and not outage.is_continuation:
         # A session is only found to be lost when a pause is over.
         outage = replace(outage, started_at=await sources.blind_periods.find_start(outage.started_at))
@@ -157,10 +157,14 @@ def _choose_name(outage: Outage, story: Story) -> str:
     return outage.name if outage.is_proven else story.proven_outage or UNREACHABLE
 
 
-async def _began_in_maintenance(sources: Sources, outage: Outage) -> bool:
-    until = outage.started_at + MAINTENANCE_GRACE_MS
-    maintenance = await read_maintenance(sources, [outage.cluster], outage.started_at, until)
-    return bool(list_excused_periods(maintenance[outage.cluster]))
+async def _was_mostly_planned(sources: Sources, outage: Outage) -> bool:
+    """An outage that the session has survived takes seconds, so it isn't split where its maintenance ends."""
+    start, end = outage.started_at, outage.end_as_of(outage.started_at)
+    must_begin_by = start + MAINTENANCE_GRACE_MS
+    must_last_until = min((start + end) // 2, end - MAINTENANCE_GRACE_MS)
+    maintenance = await read_maintenance(sources, [outage.cluster], start, max(end, must_begin_by))
+    periods = list_excused_periods(maintenance[outage.cluster])
+    return any(period.start <= must_begin_by and period.end >= must_last_until for period in periods)
 
 
 def _explains_stall(story: Story, stall: Outage) -> bool:

@@ -146,7 +146,8 @@ def _find_reason_to_wait(retry: Run, earlier: list[Run], outcome: Outcome, truth
     if all(retry.at in each.ensemble_muted.widen(before=-1, after=-1) for each in truth.list_clusters(alerts)):
         return "during a silence"
     acknowledged_at = max(outcome.acknowledged_at_by_alert.get(alert["id"], math.inf) for alert in alerts)
-    is_cleared = any(acknowledged_at < page.at < retry.at for page in outcome.pages)
+    successors = [each for each in outcome.chat if any(alert.get("follows_flapping") for alert in each.alerts)]
+    is_cleared = any(acknowledged_at < each.at < retry.at for each in (*outcome.pages, *successors))
     if _may_have_run(earlier) and acknowledged_at < retry.at - 1 and not is_cleared:
         return "although somebody had acknowledged it"
     return ""

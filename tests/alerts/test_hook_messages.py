@@ -14,12 +14,15 @@ from tests.support.services.alerting import alerting
 from tests.support.services.past import Story, to
 from tests.support.services.stores import ONE_ENGINE
 from zkdash.alerts.incidents import ClusterLookup
+from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.common.clock import format_iso_time
 
 ON_BOTH = frozenset({"LOST", "RECOVERED"})
 CRASH_LOOP = [(start, start + 20) for start in range(0, 400, 40)]
 LOSSES = [(start, "firing") for start, _end in CRASH_LOOP]
 RECOVERIES = [(end, "resolved") for _start, end in CRASH_LOOP]
+CALM = (980, "resolved")
+WEBHOOK = WebhookSettings("http://hooks.example.com")
 
 
 def play(story, outages, until=2000):
@@ -39,12 +42,14 @@ async def flap(services, times):
     [
         (to(on=ON_BOTH), sorted(LOSSES + RECOVERIES)),
         (to(type="command", on=ON_BOTH), sorted(LOSSES + RECOVERIES)),
+        (to(settings=WEBHOOK), sorted(LOSSES + RECOVERIES)),
+        (to(settings=replace(WEBHOOK, template="{}")), [*sorted(LOSSES + RECOVERIES)[:5], (100, "flapping"), CALM]),
         (to(on=frozenset({"RECOVERED"})), RECOVERIES),
         (to(on=frozenset({"LOST"})), LOSSES[:3]),
         (to(on=ON_BOTH, for_s=25.0), []),
     ],
 )
-def test_only_a_hook_that_asks_for_recoveries_gets_all_of_a_crash_loop(route, kinds):
+def test_only_a_program_that_asks_for_recoveries_gets_all_of_a_crash_loop(route, kinds):
     assert play(Story(route), CRASH_LOOP).kinds == kinds
 
 

@@ -26,7 +26,8 @@ def judge_hooks(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     for route in (route for route in list_routes(outcome.setup) if route.is_hook):
         calls = [run.message for run in outcome.runs[route.name]] or outcome.messages[route.name]
         for message in filter(_is_alarm, calls):
-            if len({alert["group"] for alert in message.alerts}) > 1:
+            clusters = truth.list_clusters(message.alerts)
+            if len(clusters) > 1 and not all(cluster.path for cluster in clusters):
                 yield Finding("several-ensembles", message.at, f'{route.name} got "{message.data["title"]}"')
             if all(alert["impact"] == "unavailable" for alert in message.alerts):
                 yield from _judge_mark(route, message, outcome, truth)

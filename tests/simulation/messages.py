@@ -107,7 +107,8 @@ def _judge_each_word(channel: Channel, truth: Truth) -> Iterator[Finding]:
         kind = word.message.data["kind"]
         if (not route.gets_recoveries and kind != "firing") or (not route.gets_losses and kind != "resolved"):
             yield Finding("needless-run", word.at, got)
-        if route.is_hook and word.message.type != ("cluster.lost" if word.says_out else "cluster.recovered"):
+        is_usual = word.message.type == ("cluster.lost" if word.says_out else "cluster.recovered")
+        if (route.is_hook and not is_usual) or (route.gets_every_change and kind == "flapping"):
             yield Finding("wrong-type", word.at, f"{got} as {word.message.type}")
         if word.says_out and not any(
             each.start < word.at < _find_last_chance(channel, each, truth) for each in outages
@@ -222,7 +223,7 @@ def _judge_ids(route: Route, messages: list[Message], pending: Spans, truth: Tru
     ended_ids = set()
     for message in messages:
         for alert in message.alerts:
-            if route.is_hook and (alert["status"] == "firing" or not route.gets_losses):
+            if route.gets_every_change and (alert["status"] == "firing" or not route.gets_losses):
                 ended_ids.discard(alert["id"])
             if alert["id"] in ended_ids:
                 yield Finding("too-many-messages", message.at, f"{route.name} got alert {alert['id']} after its end")

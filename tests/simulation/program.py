@@ -26,7 +26,7 @@ from tests.simulation.stories import Story, write
 from tests.simulation.world import World
 from tests.support.fakes.broken_store import failing_commits
 from tests.support.services.stores import compile_statements_once
-from zkdash.alerts.notifiers import command, discord
+from zkdash.alerts.notifiers import command, discord, webhook
 from zkdash.app import ZkDashApplication
 from zkdash.cli import run as run_command
 from zkdash.common.bus import Bus
@@ -45,6 +45,7 @@ def prepare(folder: Path) -> None:
     _run_sqlite_in_place()
     compile_statements_once()
     _send_discord_to_the_receivers()
+    webhook.run_limited_async = lambda function, *arguments: asyncio.sleep(0, function(*arguments))
     command._EXIT_POLL_INTERVAL_S = 0.2  # a script that hangs for minutes would cost seconds of CPU
     ZkDashApplication._watchdog = lambda _self: None
     asyncio.run = lambda coroutine: coroutine.close()  # discovery's first query, which the next poll repeats

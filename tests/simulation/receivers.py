@@ -28,6 +28,8 @@ integration_key = {key}
 type = alertmanager
 url = {alertmanagers}
 """
+_SAME_MESSAGE = '{"type": {{ type|tojson }}, "timestamp": {{ timestamp|tojson }}, "data": {{ data|tojson }}}'
+"""A template makes a webhook a chat."""
 _OFFICE_CONFIG = """
 [alert:office]
 type = asab
@@ -92,7 +94,8 @@ class Receivers:
                 return f"type = command\ncommand = true\ntimeout = {self._outcome.setup.script_timeout_s}s\n"
             case "discord":
                 return _DISCORD_OPTIONS
-        return f"url = {url}/webhook/{route.name}\nsecret = {SECRET}\n"
+        template = f"template = {_SAME_MESSAGE}\n" if route.has_template else ""
+        return f"url = {url}/webhook/{route.name}\nsecret = {SECRET}\n{template}"
 
     async def close(self) -> None:
         await self._runner.cleanup()

@@ -20,6 +20,7 @@ class Route(NamedTuple):
     rules_for_outage: int = 1
     """How many of its rules may each report the same outage: the session's, and that of the probes."""
     type: str = "webhook"
+    has_template: bool = False
 
     @property
     def gets_losses(self) -> bool:
@@ -32,7 +33,8 @@ class Route(NamedTuple):
     @property
     def gets_every_change(self) -> bool:
         """Whether flapping doesn't delay its losses."""
-        return self.is_hook and self.gets_recoveries
+        gets_json = self.type == "webhook" and not self.has_template
+        return (self.is_hook or gets_json) and self.gets_recoveries
 
     @property
     def joins_no_leader(self) -> bool:
@@ -46,7 +48,7 @@ class Route(NamedTuple):
 
 def list_routes(setup: Setup) -> list[Route]:
     routes = [
-        Route("chat"),
+        Route("chat", has_template=True),
         Route("everything", on="*", rules_for_outage=2),
         Route("hook", on="LOST, RECOVERED", is_hook=True),
         Route("restart", on="LOST", is_hook=True),

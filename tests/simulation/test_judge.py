@@ -84,8 +84,8 @@ def test_hook_that_gets_another_type(outcome):
 
 
 def test_hook_that_gets_two_ensembles_at_once(outcome):
-    alerts = outcome.hook[0].data["incidents"]
-    alerts.append({**alerts[0], "group": "billing/outage"})
+    outcome.setup = replace(outcome.setup, neighbours=1)
+    outcome.hook[0].alerts[0]["clusters"].append("billing")
     assert "several-ensembles" in list_broken_rules(outcome)
 
 

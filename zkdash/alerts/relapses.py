@@ -1,6 +1,6 @@
-"""Let a hook that asks for recoveries get each relapse of a flapping alert like any other alert. Pure functions.
+"""Let a hook or webhook with recoveries get each relapse of a flapping alert like any other alert. Pure functions.
 
-The alert stays open and keeps its id. Only the messages to that hook leave out that it's flapping.
+The alert stays open and keeps its id. Only the messages to that route leave out that it's flapping.
 """
 
 from __future__ import annotations

@@ -21,9 +21,11 @@ from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
 from zkdash.common.system import is_in_container
-from zkdash.config import load
+from zkdash.config import load, values
+from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
 from zkdash.demo import free_port
+from zkdash.ensemble import trial
 
 
 @pytest.mark.main_way
@@ -73,6 +75,15 @@ def test_failed_connection_says_what_to_check() -> None:
     assert "sasl" not in done.stdout
     assert "/help/troubleshooting#connecting" in done.stdout
     assert f"[zookeeper:prod]\nservers = 127.0.0.1:{port}\n" in done.stdout
+
+
+@pytest.mark.long
+async def test_dead_host_that_is_tried_first_does_not_hide_the_live_one(zookeeper, link: Proxy, monkeypatch) -> None:
+    monkeypatch.setattr("zkdash.zookeeper.connection.random.shuffle", lambda _servers: None)
+    monkeypatch.setattr(trial, "PROBE_TIMEOUT_S", 0.1)
+    link.black_hole()
+    servers = values.servers(f"{link.address},{zookeeper.address}")
+    assert (await trial.try_cluster(ClusterConfig("c", servers, admin=()))).connected
 
 
 def test_port_of_an_http_server_is_answered_with_the_usual_port() -> None:

@@ -30,6 +30,8 @@ from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import temporary_container
 
 CONNECT_TIMEOUT_S = 6.0
+FURTHER_SERVERS_TIMEOUT_S = 3.0
+"""A dead host may use up all of CONNECT_TIMEOUT_S before the next server is tried."""
 PROBE_TIMEOUT_S = 6.0
 PROBE_INTERVAL_S = 0.5
 
@@ -57,12 +59,13 @@ class ConnectionTest:
 
 
 async def try_cluster(config: ClusterConfig) -> ConnectionTest:
-    """Connect to a cluster, read its path and probe its servers. Takes at most about 17 seconds."""
+    """Connect to a cluster, read its path and probe its servers. Takes at most about 20 seconds."""
     fast_probing_config = replace(
         config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S
     )
+    timeout_s = CONNECT_TIMEOUT_S + (FURTHER_SERVERS_TIMEOUT_S if len(config.servers) > 1 else 0)
     try:
-        async with temporary_container(fast_probing_config, CONNECT_TIMEOUT_S) as container:
+        async with temporary_container(fast_probing_config, timeout_s) as container:
             connected_sentence = f"Connected to {container.status.server}."
             path_test = await _try_reading_path(config, container)
             status = await _probe_until_complete(container)

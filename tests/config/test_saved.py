@@ -410,6 +410,15 @@ def test_edit_by_hand_means_what_it_means_in_a_configuration_file(home, lines):
     assert (cluster.is_watched_like(expected), home.config.warnings) == (True, ())
 
 
+def test_indented_header_begins_its_section_unless_it_is_a_list_of_servers(home):
+    home.file.write_text(
+        "[zookeeper:a]\nservers =\n [zookeeper:2181]\n [alert:ops]\nurl = https://hooks.example.com/a\n"
+    )
+    config = home.start("")
+    assert [cluster.servers for cluster in config.clusters] == [(("zookeeper", 2181),)]
+    assert [route.name for route in config.alerts] == ["ops"]
+
+
 def test_form_gets_plain_values_and_keeps_valid_options_that_it_lacks(home):
     home.file.write_bytes(PROD + b"tls = yes  # since May\nowner = ops\nprobe_every = often\n")
     assert home.start().saved.sections["zookeeper:prod"]["tls"] == "yes"

@@ -32,6 +32,7 @@ from zkdash.config.named_files import NamedFiles
 from zkdash.config.text_files import file_text
 
 _SECTION = re.compile(r"\[\s*(?P<name>[^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
+_NAMED_HEADER = re.compile(r"\[(?:zookeeper|alert):[\w.-]+\]")
 _HEADER_WITHOUT_BRACKET = re.compile(r"(?:zookeeper|alert)[: ][\w.-]+\]?")
 _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)
@@ -510,8 +511,8 @@ class _FileParser:
         if text.startswith(("#", ";")):
             return
 
-        if self._continuable_value_lines is not None and (
-            indent > self._key_indent or _continues_value(self._continuable_value_lines, text)
+        if self._continuable_value_lines is not None and _continues_value(
+            self._continuable_value_lines, text, is_indented=indent > self._key_indent
         ):
             self._continuable_value_lines.append(text)
         elif header := _SECTION.match(text):
@@ -571,10 +572,12 @@ def _advise_on_line_without_section(text: str) -> str:
     return "a line before the first [section]: write one above it, such as [zookeeper:prod]"
 
 
-def _continues_value(value_lines: list[str], line: str) -> bool:
-    """Return whether a line belongs to the value before it, although it isn't indented."""
+def _continues_value(value_lines: list[str], line: str, *, is_indented: bool) -> bool:
+    """Return whether a line belongs to the value before it."""
+    if _NAMED_HEADER.fullmatch(line) and any(value_lines):  # as a whole value, [zookeeper:2181] is a list of servers
+        return False
     is_yaml_item = line.startswith("- ")
-    if not line or is_yaml_item:
+    if not line or is_indented or is_yaml_item:
         return True
 
     first_text = next((text for text in value_lines if text), "")

@@ -523,7 +523,7 @@ async def test_disabled_rules_and_removed_servers_resolve() -> None:
     )
     desk.see(outstanding_requests=30)
     assert {one.reason for one in desk.recorded} == {
-        "The rule is disabled.", "The server is no longer part of the ensemble.",
+        "The rule is disabled.", "The address isn't configured any more, and the ensemble doesn't list it.",
     }  # fmt: skip
 
 

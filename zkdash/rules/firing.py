@@ -16,7 +16,7 @@ from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.rules.rule import Evaluation, Level
 
-SERVER_LEFT_REASON = "The server is no longer part of the ensemble."
+SERVER_LEFT_REASON = "The address isn't configured any more, and the ensemble doesn't list it."
 MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
 _UPDATE_INTERVAL_MS = 30_000

@@ -85,13 +85,13 @@ class AlertingServices:
 
     def changes(self) -> list[tuple[MessageType, DeliveryState, int]]:
         """Return (type, state, attempts) of each "Delivery.changed!"."""
-        return [(one.what, one.state, one.tries) for one in self.bus.heard["Delivery.changed!"]]
+        return [(one.what, one.state, one.tries) for one in self.bus.heard["Delivery.changed!"] if one]
 
     async def tried(self, times: int) -> Delivery:
         """Wait until this many attempts are recorded. Returns the delivery that was attempted last."""
 
         def tries() -> list[Delivery]:
-            return [one for one in self.bus.heard["Delivery.changed!"] if one.tries]
+            return [one for one in self.bus.heard["Delivery.changed!"] if one and one.tries]
 
         await until(lambda: len(tries()) >= times, what=f"{times} tries")
         return tries()[-1]

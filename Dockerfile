@@ -9,7 +9,7 @@
 #
 # The root file system may be read-only: zkdash only writes to /var/lib/zkdash.
 
-ARG PYTHON=3.13
+ARG PYTHON=3.14
 
 FROM python:${PYTHON}-slim AS build
 WORKDIR /src

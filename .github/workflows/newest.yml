@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: make lock PYTHON=python
       - run: git diff constraints.txt
       - run: make --keep-going check test test-long PYTHON=python

@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: pip install build
       - run: python -m build
       - run: docker build -t "zkdash:${GITHUB_REF_NAME#v}" .

@@ -3,25 +3,16 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 
 import pytest
 
 from docs.manual.make import COMPLETIONS, MANUAL, SHARE, files
 from zkdash.cli.program import main
 
-MADE_BY = (3, 11)
-"""The Python version that generated the files in share/. Other versions format the help differently."""
-
 
 def test_manual_and_completions_are_up_to_date() -> None:
     made = files()
-    there = {path: (SHARE / path).read_text() for path in made}
-    if sys.version_info[:2] == MADE_BY:
-        assert there == made, "make manual"
-    assert {path: sorted(text.split()) for path, text in there.items() if path != MANUAL} == {
-        path: sorted(text.split()) for path, text in made.items() if path != MANUAL
-    }
+    assert {path: (SHARE / path).read_text() for path in made} == made, "make manual"
 
 
 @pytest.mark.parametrize(

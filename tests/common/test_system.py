@@ -24,7 +24,7 @@ def run_like_macos(*arguments: str, stdin: str = "") -> str:
 
 
 def test_only_one_module_makes_calls_that_macos_lacks():
-    linux_only = re.compile(r"setrlimit|prctl|waitid|/proc/|ctypes|TCP_USER_TIMEOUT|sched_[gs]etaffinity")
+    linux_only = re.compile(r"setrlimit|prctl|/proc/|ctypes|TCP_USER_TIMEOUT|sched_[gs]etaffinity")
     modules = [file.name for file in (REPO / "zkdash").rglob("*.py") if linux_only.search(file.read_text())]
     assert modules == ["system.py"]
 

@@ -1,4 +1,4 @@
-"""Every kind of outgoing connection trusts the same authorities. `make test-tls` repeats this on the image's Python."""
+"""Every kind of outgoing connection trusts the same authorities."""
 
 from __future__ import annotations
 

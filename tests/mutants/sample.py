@@ -59,7 +59,7 @@ def drop_conditions(file: str, code: str, lines: set[int]) -> Iterator[Mutant]:
 def list_conditions(node: ast.AST) -> Iterator[tuple[Condition, ast.expr, str]]:
     """Yield each condition, with the expression to replace in order to drop it, and the replacement."""
     match node:
-        case ast.JoinedStr():  # Python 3.11 doesn't know the positions within an f-string
+        case ast.JoinedStr():  # a replacement may not fit into an f-string
             return
         case ast.BoolOp():
             neutral = isinstance(node.op, ast.And)

@@ -138,8 +138,7 @@ async def fill(connection: Connection, table: Table) -> None:
 def unpack(file: Path, folder: Path) -> None:
     """Extract a tar file."""
     with tarfile.open(file) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4 on
-        archive.extractall(folder)  # noqa: S202 - the archives are zkdash's own
+        archive.extractall(folder, filter="data")
 
 
 def values(configurations: Path, folder: Path) -> dict[str, list[str]]:

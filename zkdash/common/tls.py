@@ -60,8 +60,8 @@ def create_client_context(ca: Path | str | None = None, *, verify: bool = True) 
     It trusts only `ca`, a PEM file or its text. Without one, it trusts the system's authorities and those in
     SSL_CERT_FILE. Raises ValueError if `ca` is unusable.
     """
-    # Python's default context depends on its version. From 3.13 on, it accepts an intermediate authority as the end of
-    # a chain, which this one does too, and refuses authorities without keyUsage, which `openssl req -x509` leaves out.
+    # Like Python's default context, this one accepts an intermediate authority as the end of a chain. But that one
+    # refuses authorities without keyUsage, which `openssl req -x509` leaves out.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:

@@ -12,14 +12,10 @@ import struct
 import sys
 from array import array
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from compression import zstd
 from typing import NamedTuple
 
 from zkdash.ensemble.samples import COUNTERS
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 Buckets = list[tuple[float, float, float] | None]
 """The (minimum, average, maximum) of each interval; None if there's no data."""

@@ -1,7 +1,6 @@
 """On the PYTHONPATH, this gives Python the differences of macOS that zkdash/common/system.py allows for."""
 
 import ctypes
-import os
 import resource
 import socket
 
@@ -25,5 +24,4 @@ def find_symbol(library, name):
 
 resource.setrlimit = setrlimit
 ctypes.CDLL.__getitem__ = find_symbol
-vars(os).pop("waitid", None)
 vars(socket).pop("TCP_USER_TIMEOUT", None)

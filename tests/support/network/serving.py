@@ -52,7 +52,7 @@ async def serving_tcp(
 
 
 async def stop_listening(server: asyncio.Server) -> None:
-    """Close a server after it has accepted pending connections. Otherwise, Python 3.11 can leave a socket open."""
+    """Close a server after it has accepted pending connections. Otherwise, asyncio can leave a socket open."""
     for listener in server.sockets:
         asyncio.get_running_loop().remove_reader(listener.fileno())
     for _ in range(TURNS_TO_ACCEPT):

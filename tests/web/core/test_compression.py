@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import gzip
 import re
-import sys
 import threading
 from collections.abc import AsyncIterator
+from compression import zstd
 
 import pytest
 from aiohttp import ClientSession
@@ -15,11 +15,6 @@ from aiohttp.test_utils import make_mocked_request
 from tests.support.website.site import READS, Site, running_site
 from zkdash.web.core import middleware
 from zkdash.web.core.assets import choose_encoding, compress
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 OPENED = {"zstd": zstd.decompress, "gzip": gzip.decompress, "": bytes}
 

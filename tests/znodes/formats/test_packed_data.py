@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import gzip
 import struct
-import sys
 import time
 import zlib
 from collections.abc import Callable
+from compression import zstd
 
 import cramjam
 import lz4.frame
@@ -17,11 +17,6 @@ from hypothesis import strategies as st
 
 from zkdash.znodes.formats import LIMITS, Dump, End, registry
 from zkdash.znodes.formats.registry import STORED, detect, may_be_packed, render_body
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 JSON = b'{"path": "/a", "path": "/b", "values": [1, 2, 3]}'
 MIB = 1024 * 1024

@@ -69,7 +69,7 @@ async def unlock_link(request: web.Request) -> web.Response:
 
 
 def _choose_cookie_scope(request: web.Request) -> str:
-    """Return the attributes that say when browsers send the ticket. `set_cookie` lacks Partitioned before 3.14."""
+    """Return the attributes that say when browsers send the ticket."""
     if is_in_frame(request):
         return "SameSite=None; Secure; Partitioned"  # only within the site that embeds the link
     uses_tls = request.secure or request.app[ZKDASH].config.web.public_url.startswith("https://")

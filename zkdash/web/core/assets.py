@@ -6,8 +6,8 @@ import gzip
 import hashlib
 import mimetypes
 import re
-import sys
 import zlib
+from compression import zstd
 from dataclasses import dataclass
 from functools import cache, cached_property
 from pathlib import Path
@@ -19,10 +19,6 @@ from zkdash.common import StartError
 from zkdash.web.core.scripts import bundle_modules
 from zkdash.web.core.urls import site_url_for
 
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 ZERO_WEIGHT = re.compile(r"q=0(\.0{0,3})?")
 ZSTD = "zstd"
 GZIP = "gzip"

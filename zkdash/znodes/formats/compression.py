@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import itertools
 import re
-import sys
 import zlib
 from collections.abc import Callable, Iterator
+from compression.zstd import DecompressionParameter, ZstdDecompressor, ZstdError
 from functools import partial
 from typing import Protocol
 
@@ -44,10 +44,6 @@ INVALID_LENGTH = 1 << 32
 MAX_CHUNK_BYTES = 65_536
 MIN_BLOCK_BYTES = 12
 """Shorter blocks could be anything."""
-if sys.version_info >= (3, 14):
-    from compression.zstd import DecompressionParameter, ZstdDecompressor, ZstdError
-else:
-    from backports.zstd import DecompressionParameter, ZstdDecompressor, ZstdError
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 ZSTD_SKIPPABLE_MAGICS = tuple(bytes([0x50 + number]) + b"\x2a\x4d\x18" for number in range(16))
 

@@ -11,8 +11,8 @@ import heapq
 import marshal
 import math
 import string
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from compression import zstd
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -21,11 +21,6 @@ import re2
 from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_integer, parse_hex, parse_integer
 from zkdash.zookeeper.protocol import UNSIGNED_64
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 MAX_METRICS = 2000
 """The maximum number of metrics per server. Real servers have about 430, plus a few for each follower."""

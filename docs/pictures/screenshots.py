@@ -11,7 +11,6 @@ import argparse
 import tempfile
 import time
 from pathlib import Path
-from typing import TypeAlias
 
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
@@ -25,7 +24,7 @@ SETTLED_S = 20.0
 TROUBLE_S = 75.0
 """Long enough for the rules about servers to fire."""
 MAX_HEIGHT = 4000
-Window: TypeAlias = tuple[str, str, bool, int]
+type Window = tuple[str, str, bool, int]
 """The name of a zkdash, the signed-in user, whether scripts run, and the width."""
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, fields
-from typing import TypeAlias
 
 import pytest
 from playwright.sync_api import Page
@@ -19,9 +18,9 @@ from tests.support.website.all_states import World, all_states
 from tests.support.website.html import Page as Markup
 from tests.support.website.routes import ROUTES
 
-Seen: TypeAlias = tuple[str, str]
+type Seen = tuple[str, str]
 """A URL, and the sentence that its reader sees."""
-Case: TypeAlias = Seen | str
+type Case = Seen | str
 """What is shown, or the reason why a view is never in this state."""
 NO_CLUSTER = "it shows no cluster"
 NOT_EMPTY = "there is always something to show"

@@ -56,6 +56,6 @@ def delete_while_searched(client: KazooClient, dash: ZkDashProcess) -> None:
 def _get(dash: ZkDashProcess, path: str) -> None:
     try:
         answer = dash.get(path)
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return  # zkdash isn't running, or was killed during its answer
     assert answer.status in (200, 404, 503), f"{path}: {answer.status} {answer.text[:500]}"

@@ -233,5 +233,5 @@ if __name__ == "__main__":
         asyncio.run(run_trial(prepare_trial(parse_arguments(sys.argv[1:]))))
     except CannotRun as error:
         sys.exit(f"zkdash: {error}")
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         sys.exit("Interrupted. The same command continues.")

@@ -73,5 +73,5 @@ def parse_diff(diff: str) -> dict[str, set[int]]:
 def run_git(*arguments: str) -> str:
     try:
         return subprocess.run(["git", *arguments], capture_output=True, text=True, check=True).stdout
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         raise CannotRun("Finding changed lines needs git and a clone. Name files without --since instead.") from None

@@ -62,7 +62,7 @@ class World:
         self._zkdash = zkdash
         self._receivers = Receivers(self.outcome, self.now)
         self._receivers_port = receivers_port
-        paths = list(map(_Path, PATH_NAMES, ("/", "/b")))
+        paths = list(map(_Path, PATH_NAMES, ("/", "/b"), strict=False))
         self._paths = dict(enumerate(paths[: story.setup.paths], 1))
         self._silences: list[_Silence] = []
         self._people = asyncio.Lock()

@@ -5,20 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from inspect import isawaitable
-from typing import TypeVar
 
 from tests.support.deadlines import patience_s
 from zkdash.demo import wait_until
 
-T = TypeVar("T")
 
-
-def block_until(condition: Callable[[], T | None], what: str) -> T:
+def block_until[T](condition: Callable[[], T | None], what: str) -> T:
     """Return the first true value of `condition`, for tests without an event loop."""
     return wait_until(condition, patience_s(), what)
 
 
-async def until(condition: Callable[[], Awaitable[T] | T], deadline_s: float = 0.0, what: str = "") -> T:
+async def until[T](condition: Callable[[], Awaitable[T] | T], deadline_s: float = 0.0, what: str = "") -> T:
     """Return the first true value of `condition`, which may be a coroutine function.
 
     Fails after `deadline_s`, and never before `patience_s()`.

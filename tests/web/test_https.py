@@ -46,7 +46,7 @@ def is_served_with(dash, certificate):
     try:
         with socket.create_connection(("127.0.0.1", dash.port), patience_s()) as plain:
             context.wrap_socket(plain, server_hostname="127.0.0.1").close()
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
     return True
 

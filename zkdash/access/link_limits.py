@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from itertools import product
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.common.paths import is_within
@@ -22,7 +22,7 @@ class RecordedGrant(NamedTuple):
     paths: tuple[str, ...]
 
 
-Limit: TypeAlias = tuple[RecordedGrant, ...]
+type Limit = tuple[RecordedGrant, ...]
 """All that one person could share. Without any grant, that's nothing."""
 
 

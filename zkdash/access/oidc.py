@@ -12,7 +12,7 @@ import secrets
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, field, replace
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode, urlsplit
 
 import aiohttp
@@ -30,7 +30,7 @@ from zkdash.config.values import is_loopback
 if TYPE_CHECKING:
     from joserfc.jwk import KeySet
 
-_ReadError: TypeAlias = Callable[[Mapping[str, Any]], Exception]
+type _ReadError = Callable[[Mapping[str, Any]], Exception]
 MAX_NAME_CHARS = 200
 MAX_GROUPS = 500
 TIMEOUT_S = 10.0
@@ -195,7 +195,7 @@ class Flow:
         try:
             flow = cls(**orjson.loads(base64.urlsafe_b64decode(text)))
             is_fresh = 0 <= time.time() - flow.at < SIGN_IN_TIMEOUT_S
-        except (ValueError, TypeError, binascii.Error):
+        except ValueError, TypeError, binascii.Error:
             raise SignInRejected("this browser didn't start the sign-in, or it has expired") from None
         if not is_fresh:
             raise SignInRejected("the sign-in took too long")

@@ -107,7 +107,7 @@ class Passwords:
 def _verify_password(password_hash: str, password: str) -> bool:
     try:
         return HASHER.verify(password_hash or _hash_random_password(), password[:MAX_PASSWORD_CHARS])
-    except (VerificationError, InvalidHashError):
+    except VerificationError, InvalidHashError:
         return False
 
 

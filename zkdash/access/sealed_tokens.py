@@ -35,7 +35,7 @@ def open_tokens(text: str, config: OidcConfig, key: bytes) -> ProviderTokens | N
     try:
         sealed = base64.b64decode(text)
         content = AESGCM(key).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], _name_client(config))
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None
     return ProviderTokens(**orjson.loads(content))
 

@@ -12,7 +12,7 @@ import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 import orjson
 
@@ -112,15 +112,12 @@ class Token:
         return Role[self.role.upper()]
 
 
-Entry = TypeVar("Entry", Session, Token)
-
-
 def _to_stored_row(entry: Session | Token) -> Row:
     row = to_row(entry)
     return row | {name: orjson.dumps(value).decode() for name, value in row.items() if isinstance(value, tuple)}
 
 
-class _Entries(Generic[Entry]):
+class _Entries[Entry: (Session, Token)]:
     """Sessions or tokens, by the hash of their secret. Methods that write to the store raise StoreUnavailable."""
 
     TABLE: ClassVar[Any]

@@ -23,7 +23,7 @@ async def describe_stranded_access(config: Config) -> str:
         tokens, links = await store.read(count_made_with_other_methods, config.access.sign_in, now_ms())
         if new_link_owner := await store.read(sign_in_setup.find_new_link_owner):
             links -= len(await store.read(sign_in_setup.find_anonymous_links, now_ms()))
-    except (StartError, StoreUnavailable):
+    except StartError, StoreUnavailable:
         return ""
     finally:
         await store.close()

@@ -67,7 +67,6 @@ _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
 
 
 T = TypeVar("T")
-AboutIncident = TypeVar("AboutIncident", Notification, SilencedIncident)
 _ALL_INCIDENTS = IncidentFilter()
 _ALL_DELIVERIES = DeliveryFilter()
 
@@ -290,7 +289,9 @@ def _assign_to_matching_cluster(incident: Incident, filters: IncidentFilter, clu
     return incident
 
 
-def group_by_incident(incident_ids: Iterable[int], items: Iterable[AboutIncident]) -> dict[int, list[AboutIncident]]:
+def group_by_incident[AboutIncident: (Notification, SilencedIncident)](
+    incident_ids: Iterable[int], items: Iterable[AboutIncident]
+) -> dict[int, list[AboutIncident]]:
     """Group items by incident. Incidents without any get an empty list."""
     items_by_incident_id: dict[int, list[AboutIncident]] = {incident_id: [] for incident_id in incident_ids}
     for item in items:

@@ -568,7 +568,7 @@ def parse_iso_time(text: str) -> int | None:
     """Parse an ISO 8601 time to UTC ms; None for anything else."""
     try:
         return round(datetime.fromisoformat(text).timestamp() * 1000)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return None
 
 

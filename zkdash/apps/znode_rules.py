@@ -99,7 +99,11 @@ def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
     if not rule.condition.counts_matches:
         unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
     patterns = rule.path.split("/")
-    needed = [path for path in unreadable if all(map(fnmatch.fnmatchcase, path.rstrip("/").split("/"), patterns))]
+    needed = [
+        path
+        for path in unreadable
+        if all(map(fnmatch.fnmatchcase, path.rstrip("/").split("/"), patterns, strict=False))
+    ]
     if huge := [path for path in needed if snapshot.listing_errors.get(path) == HUGE_LIST]:
         return f"{min(huge)} has {HUGE_LIST}. To alert on their number, use that path with the condition children > N."
     return f"zkdash can't read {listed(sorted(needed), _MAX_NAMED_ZNODES + 1)}." if needed else ""

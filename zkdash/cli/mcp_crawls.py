@@ -36,7 +36,7 @@ async def collect_results(pieces: AsyncIterable[bytes]) -> str:
         gaps = [f"Not finished after {MAX_WAIT_S:.0f} s. {NARROW_DOWN}"]
     except BodyTooLarge:
         gaps = [f"The response is too large. {NARROW_DOWN}"]
-    except (aiohttp.ClientError, EOFError, ValueError):
+    except aiohttp.ClientError, EOFError, ValueError:
         gaps = ["zkdash's response was cut off. Try again."]
 
     notes = [*gaps, SCOPE_NOTE]

@@ -13,7 +13,6 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from zkdash.access.audit import AuditEntry, add_entry
 from zkdash.cli import setup_address, setup_certificate
@@ -47,7 +46,6 @@ from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.schema import Connection
 
-T = TypeVar("T")
 _ADMINS = f"{GRANT_PREFIX}setup-admins"
 _EVERYBODY = f"{GRANT_PREFIX}setup-everybody"
 _BUSY_TIMEOUT_S = 30.0
@@ -241,7 +239,7 @@ def _ask_for_password(user: User | None, name: str) -> User:
     return replace(user, hash=read_password_hash(default=user.hash))
 
 
-def _write_store(url: str, change: Callable[[Connection], Awaitable[T]]) -> T:
+def _write_store[T](url: str, change: Callable[[Connection], Awaitable[T]]) -> T:
     """Run one transaction, also while zkdash runs. Raises StartError."""
 
     async def open_and_write() -> T:

@@ -91,7 +91,7 @@ def describe_unreachable_host(host: str) -> str:
 def _resolve(host: str) -> list[str]:
     try:
         return [str(address[0]) for *_, address in socket.getaddrinfo(host, None)]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

@@ -63,14 +63,14 @@ def ensure_certificate(certificate_file: Path, key_file: Path, host: str) -> Non
 def _read_certificate(file: Path) -> x509.Certificate | None:
     try:
         return x509.load_pem_x509_certificate(read_binary(file))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return None
 
 
 def _read_key(file: Path) -> _Key | None:
     try:
         key = load_pem_private_key(read_binary(file), password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None
     return key if isinstance(key, _Key) else None
 

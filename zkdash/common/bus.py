@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Concatenate, Generic, ParamSpec
+from typing import TYPE_CHECKING, Concatenate, ParamSpec
 
 if TYPE_CHECKING:
     import asab
@@ -17,7 +17,7 @@ P = ParamSpec("P")
 
 
 @dataclass(frozen=True)
-class Topic(Generic[P]):
+class Topic[**P]:
     """A type of message, with the types of its arguments: `RENAMED: Topic[[str]] = Topic(name)`."""
 
     name: str

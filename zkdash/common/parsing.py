@@ -171,7 +171,7 @@ def _find_zone(zone: str) -> tzinfo | None:
         if _OFFSET.fullmatch(zone):
             return datetime.fromisoformat(f"2000-01-01T00:00{zone}").tzinfo
         return ZoneInfo(zone)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         if _is_abbreviation(zone):
             raise ValueError(f"{zone} can mean different times: {_ZONE_ADVICE}") from None
         raise ValueError(f"unknown time zone {escape_invisible(zone[:60])}: {_ZONE_ADVICE}") from None

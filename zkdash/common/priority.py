@@ -17,9 +17,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import TypeVar
 
-T = TypeVar("T")
 STEP_S = 0.0002
 """The estimated time that a task runs after `TimeSlicedQueue.wait_for_turn` returns."""
 SLICE_S = 0.002
@@ -91,7 +89,7 @@ async def give_way() -> None:
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 
-async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
+async def in_slices[T](items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items, and give way whenever working on them has taken SLICE_S."""
     slice_ends_at = time.perf_counter() + SLICE_S
     for item in items:
@@ -101,7 +99,7 @@ async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
         yield item
 
 
-def in_thread_slices(items: Iterable[T]) -> Iterator[T]:
+def in_thread_slices[T](items: Iterable[T]) -> Iterator[T]:
     """Like `in_slices`, for a worker thread. It slows the event loop down, too, because they share the interpreter."""
     for item in items:
         while ALERTS.holds_others_back:

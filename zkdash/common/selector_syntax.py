@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import re2
 
@@ -106,7 +106,7 @@ class Requirement:
         return f"{self.key} {'notin' if self.is_negated else 'in'} ({', '.join(self.values)})"
 
 
-Alternatives: TypeAlias = tuple[tuple[Requirement, ...], ...]
+type Alternatives = tuple[tuple[Requirement, ...], ...]
 """A cluster is selected if it meets all requirements of one alternative."""
 
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
 _WHOLE_TREE = "/"
 MAX_PHRASE_CHARS = 2_000
@@ -43,7 +43,7 @@ class Phrase:
         return self.is_shared and self.path == _WHOLE_TREE
 
 
-Text: TypeAlias = str | Phrase | tuple[Phrase, ...]
+type Text = str | Phrase | tuple[Phrase, ...]
 """Some words. A plain string is for everybody who sees the cluster."""
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
-Tags: TypeAlias = tuple[tuple[str, str], ...]
+type Tags = tuple[tuple[str, str], ...]
 """Pairs of key and value, in the order in which they were written. No key occurs twice."""
 
 NAME_KEY = "cluster"

@@ -10,13 +10,12 @@ import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from zkdash.common.log import get_logger
 
 L = get_logger(__name__)
-T = TypeVar("T")
-Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+type Work = Callable[[], Coroutine[Any, Any, None]]
 _KILL_TIMEOUT_S = 1.0
 Later = Callable[[float, Callable[[], object]], asyncio.TimerHandle]
 """A function that calls `callback` after a number of seconds. Tests replace it to control time."""
@@ -172,7 +171,7 @@ class MinInterval:
         self._next_start_at = loop.time() + self._interval_s
 
 
-class TimedCache(Generic[T]):
+class TimedCache[T]:
     """Caches results for a while. Simultaneous callers share one computation.
 
     If one caller is cancelled, the computation continues for the others.

@@ -105,7 +105,7 @@ def _load_authorities(context: ssl.SSLContext, ca: Path | str) -> None:
             context.load_verify_locations(cafile=ca)
         else:
             context.load_verify_locations(cadata=ca)
-    except (OSError, ValueError, TypeError):  # TypeError: the text isn't ASCII
+    except OSError, ValueError, TypeError:  # TypeError: the text isn't ASCII
         raise ValueError("this is not a PEM file of certificates") from None
 
 

@@ -27,14 +27,13 @@ from multiprocessing.connection import Connection
 from queue import LifoQueue
 from threading import Semaphore
 from types import FrameType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from zkdash.common.cgroup import read_memory_limit
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.system import limit_decoding_process, limit_own_data
 
 L = get_logger(__name__)
-T = TypeVar("T")
 PROCESSES = 4
 SLOW_PROCESSES = 2
 """How many of the processes may run slow functions at the same time."""
@@ -79,7 +78,7 @@ class _Crashed(Exception):
     """A process ran out of memory, or crashed."""
 
 
-def run_limited(function: Callable[..., T], *arguments: object) -> T:
+def run_limited[T](function: Callable[..., T], *arguments: object) -> T:
     """Run a function of a module in a limited process, and return its result. This blocks.
 
     The function may run more than once. Raises Failed, or its subclass Unavailable.
@@ -89,7 +88,7 @@ def run_limited(function: Callable[..., T], *arguments: object) -> T:
     return cast(T, _run_in_slow_slot(_build_slow_call(function, arguments)))
 
 
-async def run_limited_async(function: Callable[..., T], *arguments: object) -> T:
+async def run_limited_async[T](function: Callable[..., T], *arguments: object) -> T:
     """Like `run_limited`. While a slow function waits for its turn, it holds no thread that quick ones need."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(_OutOfTime):

@@ -12,7 +12,6 @@ from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
-from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
@@ -39,7 +38,7 @@ from zkdash.config.readings import ListType, NameList, PathList, begins_path, pa
 from zkdash.config.text_files import file_text
 from zkdash.config.values import matching, yes_no
 
-Network: TypeAlias = IPv4Network | IPv6Network
+type Network = IPv4Network | IPv6Network
 GRANT_PREFIX = "grant:"
 DAY_S = 86_400.0
 ARGON2_HASH = re.compile(r"\$argon2id\$v=\d+\$m=\d{1,7},t=\d{1,3},p=\d{1,3}\$[A-Za-z0-9+/]{8,}\$[A-Za-z0-9+/]{16,}")

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 _SEPARATOR = r"\s,;，、；\u200b\ufeff"
 """What may stand between items, for use in a character class."""
@@ -74,7 +73,7 @@ class Item:
         return not self.is_quoted and not self.is_verbatim
 
 
-BeginsItem: TypeAlias = Callable[[str, str, str], bool]
+type BeginsItem = Callable[[str, str, str], bool]
 """Decides whether a part begins a new item, from the item before it, the separator between them, and the part."""
 
 

@@ -310,7 +310,7 @@ class Kubernetes:
             labels = saved.get("labels", {})  # versions up to 1.3 saved none
             usable_labels = {name: _select_labels(labels[name], self._config) for name in labels}
             return Listing(dict(saved["clusters"]), usable_labels)
-        except (KeyError, TypeError, AttributeError, ValueError):
+        except KeyError, TypeError, AttributeError, ValueError:
             return _NO_CLUSTERS
 
     def _load_known_clusters(self) -> dict[str, KnownCluster]:
@@ -320,7 +320,7 @@ class Kubernetes:
             if saved["asked"][0] != self._config.url:
                 return {}
             return {item["name"]: _parse_known_cluster(item) for item in saved["known"]}
-        except (LookupError, TypeError, AttributeError, ValueError):
+        except LookupError, TypeError, AttributeError, ValueError:
             return {}  # versions up to 1.4 saved only the list
 
     def _build_query_key(self) -> list[object]:
@@ -557,7 +557,7 @@ async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = ""
         return None
     try:
         reason = orjson.loads(body)["message"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         reason = response.reason
     raise ValueError(f"HTTP {response.status}: {reason}")
 

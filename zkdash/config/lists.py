@@ -6,19 +6,17 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from glob import has_magic
-from typing import TypeAlias, TypeVar
 
 from zkdash.config.grammar import OPENING_QUOTES, format_list, remove_verbatim
 from zkdash.config.ini import ConfigProblem, redact
 from zkdash.config.options import SectionReader
 from zkdash.config.readings import Items, ListType, PathList, Readings, read_granting_lines, read_lines, unique
 
-UnlikelyItems: TypeAlias = tuple[tuple[str, Items], ...]
+type UnlikelyItems = tuple[tuple[str, Items], ...]
 """What a denial or a mask also covers, by option, although its writer hardly meant it: a znode "/secrets # why".
 
 Ordinary lines have such readings, too. So these items are kept apart: they cause no warning, and end no snapshot.
 """
-Settings = TypeVar("Settings")
 _ITEM_WITH_EXCLAMATION_MARK = re.compile(r"""(?:^|[\s,;"'\[])!""")
 
 
@@ -87,7 +85,7 @@ def find_unlikely_items(
     return tuple(unlikely_items)
 
 
-def add_unlikely_items(settings: Settings, unlikely_items: UnlikelyItems) -> Settings:
+def add_unlikely_items[Settings](settings: Settings, unlikely_items: UnlikelyItems) -> Settings:
     """Return a denial or a mask with all that it covers."""
     widened_lists = {key: (*getattr(settings, key), *items) for key, items in unlikely_items}
     return replace(settings, **widened_lists)  # type: ignore[type-var]  # both kinds of settings are dataclasses

@@ -15,13 +15,11 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from zkdash.config import values
 from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.ini import Document
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +96,7 @@ def list_keys(options: Iterable[Option]) -> frozenset[str]:
     return frozenset(keys)
 
 
-def read_section(document: Document, section: str, config_class: type[T]) -> T:
+def read_section[T](document: Document, section: str, config_class: type[T]) -> T:
     """Read a section that needs no other checks than those of its options."""
     reader = SectionReader(document, section, options_of(config_class))
     return config_class(**reader.fields(config_class))

@@ -9,12 +9,11 @@ import contextlib
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from zkdash.config import grammar, loose_lists
 from zkdash.config.grammar import BeginsItem, Item, Line
 
-Items: TypeAlias = tuple[str, ...]
+type Items = tuple[str, ...]
 _MAY_BE_SEVERAL_PATHS = re.compile(
     r"""
     /.*[\s|]        # /a and b, /a|/b
@@ -158,7 +157,7 @@ class NameList:
         return _parse_ignoring_errors(self.parse, names)
 
 
-ListType: TypeAlias = PathList | NameList
+type ListType = PathList | NameList
 
 
 def read_lines(list_type: ListType, text: str) -> list[Readings]:

@@ -7,7 +7,6 @@ import ipaddress
 import math
 import re
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from asab.utils import convert_to_seconds, string_to_boolean
@@ -17,7 +16,6 @@ from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.words import format_size
 from zkdash.config.ini import printable
 
-T = TypeVar("T")
 ZOOKEEPER_PORT = 2181
 MAX_NAME_CHARACTERS = 100
 LOOPBACK = "127.0.0.1"
@@ -62,7 +60,7 @@ def matching(pattern: str, allowed: str) -> Callable[[str], str]:
     return parse
 
 
-def lines(parse: Callable[[str], T]) -> Callable[[str], tuple[T, ...]]:
+def lines[T](parse: Callable[[str], T]) -> Callable[[str], tuple[T, ...]]:
     """Return a parser of one value per line. Duplicates are removed."""
 
     def parse_lines(text: str) -> tuple[T, ...]:
@@ -93,7 +91,7 @@ def _parse_duration_s(text: str) -> float:
     """asab's notation comes first: a bare number is seconds, and 1M is 31 days, not a minute."""
     try:
         return float(convert_to_seconds(text))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         if re.search(r"M(?![A-Za-z])", text):
             raise ValueError("M can mean months or minutes: use d or min") from None
         return parse_duration_ms(text) / 1000

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 from zkdash.common import StartError
 from zkdash.common.system import build_end_with_parent
@@ -22,7 +22,6 @@ from zkdash.common.system import build_end_with_parent
 # The kernel sends the "parent died" signal when the thread that forked ends, not the process. All children are
 # therefore started by one thread that lives as long as the interpreter.
 _spawning_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forker")
-T = TypeVar("T")
 LOOPBACK = "127.0.0.1"
 # These are below the kernel's range for outgoing connections, so a killed server's port stays free for its restart.
 PORTS = range(17_000, 32_000)
@@ -98,7 +97,7 @@ def is_port_free(port: int) -> bool:
         return True
 
 
-def wait_until(condition: Callable[[], T | None], deadline_s: float, what: str, *, max_interval_s: float = 0.5) -> T:
+def wait_until[T](condition: Callable[[], T | None], deadline_s: float, what: str, *, max_interval_s: float = 0.5) -> T:
     """Wait until `condition` returns a true value, and return it.
 
     Raises TimeoutError, which names `what`, after `deadline_s` seconds.

@@ -227,7 +227,7 @@ def create_missing_ephemerals(client: KazooClient, tree: Tree) -> None:
             client.create_async(path, value, ephemeral=True, makepath=True).get(timeout=2)
         except NodeExistsError:
             continue
-        except (KazooException, client.handler.timeout_exception):
+        except KazooException, client.handler.timeout_exception:
             return
 
 
@@ -270,7 +270,7 @@ def _read_and_write_forever(
                 client.get(path)
             writes += 1
             client.set(counter_path, str(writes).encode())
-        except (KazooException, client.handler.timeout_exception):
+        except KazooException, client.handler.timeout_exception:
             time.sleep(1.0)  # the demo has caused an outage
 
         load_factor = 1 + 0.3 * math.sin((time.monotonic() - started_at) / 20)
@@ -307,5 +307,5 @@ def _take_lock_forever(client: KazooClient, name: str) -> NoReturn:
         try:
             with Lock(client, LOCK_PATH, name):
                 time.sleep(LOCK_HELD_S)
-        except (KazooException, client.handler.timeout_exception):
+        except KazooException, client.handler.timeout_exception:
             time.sleep(1.0)  # the demo has caused an outage

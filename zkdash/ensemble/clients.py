@@ -12,7 +12,7 @@ from functools import cached_property
 from itertools import islice
 from operator import attrgetter, itemgetter
 from types import MappingProxyType
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from zkdash.common.clock import now_ms
 from zkdash.common.paths import to_relative_path
@@ -31,7 +31,6 @@ from zkdash.zookeeper.admin.sessions import parse_listed_connections, parse_rece
 if TYPE_CHECKING:
     from zkdash.znodes.reader import ClusterReader
 
-Number = TypeVar("Number", int, float)
 NEAR_LIMIT = 0.85
 """An address is near its limit if it uses at least this share of maxClientCnxns."""
 KEEP_ALIVE_OPERATIONS = frozenset({"PING", "SESS"})
@@ -402,7 +401,7 @@ def _group_ephemerals_by_session(dump: CommandAnswer) -> dict[int, list[str]]:
     return paths_by_session
 
 
-def _sum_known_values(values: Iterable[Number | None]) -> Number | None:
+def _sum_known_values[Number: (int, float)](values: Iterable[Number | None]) -> Number | None:
     """Return the sum of the known values, or None if all are unknown."""
     known_values = [value for value in values if value is not None]
     return sum(known_values) if known_values else None

@@ -76,7 +76,7 @@ class Outsiders:
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
                     body = await self._client.send_four_letter_word(target, Command.SRVR)
                     stats = parse_srvr(validate_answer("srvr", body))
-            except (CommandError, TimeoutError):
+            except CommandError, TimeoutError:
                 continue
             if stats is not None and stats.state != ServerRole.READ_ONLY:
                 return Sample(cluster, server, now_ms(), ok=True, role=ServerRole(stats.state), zxid=stats.zxid)

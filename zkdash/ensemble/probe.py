@@ -13,7 +13,7 @@ import random
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kazoo.exceptions import KazooException, NoAuthError
 
@@ -77,7 +77,6 @@ DELIBERATE_REFUSALS = frozenset({FailureReason.NOT_ALLOWED, FailureReason.FOREIG
 """Deliberate refusals: the command is only retried after the longest delay."""
 LASTING_FAILURES = DELIBERATE_REFUSALS | {FailureReason.NO_ADMIN_SERVER, FailureReason.NONSENSE, FailureReason.HUNG_UP}
 StatsRequest = tuple[Transport, Command]
-T = TypeVar("T", bytes, dict[str, Any])
 MAX_PARSED_ON_LOOP_BYTES = 256 * 1024
 MAX_PARSED_ON_LOOP_METRICS = 5000
 PARALLEL_BALANCER_REQUESTS = 5
@@ -684,7 +683,9 @@ def is_silent(sample: Sample) -> bool:
     return not sample.ok and sample.refusal is not None and sample.refusal.kind in FAILURES_WITHOUT_ANSWER
 
 
-async def _parse_in_thread_if_large(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
+async def _parse_in_thread_if_large[T: (bytes, dict[str, Any])](
+    parse: Callable[[T], ServerStats | None], answer: T
+) -> ServerStats | None:
     """Parse an answer, on another thread if there are thousands of top-level znodes with metrics of their own."""
     max_length = MAX_PARSED_ON_LOOP_BYTES if isinstance(answer, bytes) else MAX_PARSED_ON_LOOP_METRICS
     if len(answer) > max_length:

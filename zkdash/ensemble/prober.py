@@ -589,7 +589,7 @@ class EnsembleProber:
         try:
             async with asyncio.timeout(SESSION_READ_TIMEOUT_S):
                 await wait_for_read(cluster)
-        except (TimeoutError, KazooException, OSError):
+        except TimeoutError, KazooException, OSError:
             return None
         address = cluster.connection.address
         matching_names = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.by_cluster import forget_other_clusters
@@ -190,7 +190,7 @@ class RuleEngine(Service):
         return watched | {cluster for cluster in missing if self.config().may_have_cluster(cluster)}
 
 
-class RuleTracker(Generic[E]):
+class RuleTracker[E]:
     """Evaluates rules that judge the same evidence."""
 
     def __init__(self, engine: RuleEngine, rules: Iterable[Rule[E]]) -> None:

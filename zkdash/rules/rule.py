@@ -6,14 +6,11 @@ import enum
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Generic, TypeVar
 
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, Text
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.ensemble.failures import ProvenOutage
-
-E = TypeVar("E")
 
 
 class Level(enum.IntEnum):
@@ -157,7 +154,7 @@ class IncidentType:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Rule(IncidentType, Generic[E]):
+class Rule[E](IncidentType):
     """A rule that `[rules]` configures. Its `condition` judges evidence of type E."""
 
     default: str

@@ -136,8 +136,10 @@ class OutageLog:
         ongoing_until = 0 if self._recorder.is_far_behind else self._now()  # their ends may not have been derived yet
         async for row in in_slices(await self._store.read(outage_rows.find_times_by_kind, filters, ongoing_until)):
             starts = parse_numbers(row["starts"])
-            ends = map(max, starts, parse_numbers(row["ends"]))
-            periods.setdefault(row["cluster"], {})[OutageKind(row["kind"])] = list(map(Period, starts, ends))
+            ends = map(max, starts, parse_numbers(row["ends"]), strict=False)
+            periods.setdefault(row["cluster"], {})[OutageKind(row["kind"])] = list(
+                map(Period, starts, ends, strict=False)
+            )
         return periods
 
     async def find_first_watched(self, clusters: Collection[str]) -> dict[str, int]:
@@ -277,10 +279,10 @@ class OutageLog:
         histories = {}
         async for cluster in in_slices(clusters):
             gaps = [deleted, *subtract_periods(blind, proven[cluster])]
-            for own_fault in map(Period, *_parse_starts_and_ends(times[cluster], "own_fault", now)):
+            for own_fault in map(Period, *_parse_starts_and_ends(times[cluster], "own_fault", now), strict=False):
                 gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
             monitored = subtract_periods(watching[cluster].periods, gaps)
-            planned = list(map(Period, *_parse_starts_and_ends(times[cluster], "planned", now)))
+            planned = list(map(Period, *_parse_starts_and_ends(times[cluster], "planned", now), strict=False))
             maintenance = [*list_excused_periods(announced.get(cluster, [])), *planned]
             histories[cluster] = UptimeHistory(
                 monitored,

@@ -170,7 +170,7 @@ def describe_failures(failures: Sequence[ServerStateChange]) -> str:
         subjects = [listed(map(_name_server, group)) for group in groups]
         verbs = [_describe_state(group[0], len(group)) for group in groups]
         is_repeated = len(verbs) == 1 and verbs == last_verbs
-        steps.append(subjects[0] if is_repeated else " and ".join(map("{} {}".format, subjects, verbs)))
+        steps.append(subjects[0] if is_repeated else " and ".join(map("{} {}".format, subjects, verbs, strict=False)))
         last_verbs = verbs
 
     text = ", then ".join(steps)

@@ -29,9 +29,9 @@ class PeriodIndex:
         self._starts = sorted(starts)
         self._ends = sorted(ends)
         # From these starts to the ends, the same time is covered without overlaps.
-        self._piece_starts = list(map(max, self._starts, [0, *self._ends]))
+        self._piece_starts = list(map(max, self._starts, [0, *self._ends], strict=False))
         self._ms_before_piece: list[int] = list(
-            accumulate(map(operator.sub, self._ends, self._piece_starts), initial=0)
+            accumulate(map(operator.sub, self._ends, self._piece_starts, strict=False), initial=0)
         )
 
     @classmethod
@@ -58,7 +58,7 @@ class PeriodIndex:
     def list_pieces(self, window: Period) -> list[Period]:
         """Return periods that cover the same time of a window, and may reach beyond it."""
         indexes = slice(bisect_left(self._ends, window.start), bisect_right(self._piece_starts, window.end))
-        return list(map(Period, self._piece_starts[indexes], self._ends[indexes]))
+        return list(map(Period, self._piece_starts[indexes], self._ends[indexes], strict=False))
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ class UptimeHistory:
     def compute_days_between(self, edges: Sequence[int]) -> list[DayUptime]:
         lengths = [end - start for start, end in pairwise(edges)]
         indexes = (PeriodIndex.of(self.monitored), self.outages, self.maintenance)
-        return list(map(DayUptime, lengths, *(index.sum_ms_between(edges) for index in indexes)))
+        return list(map(DayUptime, lengths, *(index.sum_ms_between(edges) for index in indexes), strict=False))
 
 
 def merge_periods(periods: Iterable[Period]) -> list[Period]:

@@ -123,7 +123,7 @@ class _Copier:
             for (column, convert), stored in zip(columns, stored_row, strict=True):
                 try:
                     value = None if stored is None else convert(stored)
-                except (TypeError, ValueError):
+                except TypeError, ValueError:
                     raise sqlite3.DataError(f"{column} has a value of the wrong type") from None
                 if value != stored:
                     self.adjusted[str(column)] += 1

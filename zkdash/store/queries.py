@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 from sqlalchemy import (
@@ -37,8 +37,6 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
-
-Query = TypeVar("Query", bound=Select[*tuple[Any, ...]])
 
 
 async def fetch(connection: Connection, query: Executable, parameters: Row | None = None) -> list[Row]:
@@ -210,7 +208,9 @@ def build_conditions(*filters: tuple[Any, Callable[[Any], ColumnElement[bool]]])
     return [condition(value) for value, condition in filters if value is not None]
 
 
-def split_by_end(query: Query, end: Column[int], since: int | ColumnElement[int]) -> list[Query]:
+def split_by_end[Query: Select[*tuple[Any, ...]]](
+    query: Query, end: Column[int], since: int | ColumnElement[int]
+) -> list[Query]:
     """Return a query for the rows without an end, and one for those that ended at `since` or later.
 
     With an OR instead, SQLite would read all older rows, too.

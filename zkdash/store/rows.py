@@ -5,10 +5,9 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, TypeAlias, TypeVar, cast, get_args, get_type_hints
+from typing import Any, cast, get_args, get_type_hints
 
-T = TypeVar("T")
-Row: TypeAlias = Mapping[Any, Any]
+type Row = Mapping[Any, Any]
 """Column name -> value."""
 
 
@@ -28,7 +27,7 @@ def to_row_without_id(instance: object) -> dict[str, Any]:
     return row
 
 
-def from_row(dataclass_type: type[T], row: Row, /, **overrides: object) -> T:
+def from_row[T](dataclass_type: type[T], row: Row, /, **overrides: object) -> T:
     """Create a dataclass from a row. Additional columns are ignored, and values of enum fields become enums."""
     field_names = cast(Any, dataclass_type).__dataclass_fields__
     values = {name: row[name] for name in field_names if name not in overrides}

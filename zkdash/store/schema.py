@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import uuid
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import BigInteger, Boolean, Column, ForeignKey, Index, Integer, LargeBinary, Table, Text
@@ -73,7 +73,7 @@ public_notes = _table_with_ids(
 feed_identity = Table(
     "feed_identity", metadata, Column("namespace", Text, nullable=False), Column("last_legacy_event_id", BigInteger)
 )
-Connection: TypeAlias = AsyncConnection
+type Connection = AsyncConnection
 """A connection to the store, in a transaction."""
 probed_servers = _table_with_ids(
     "probed_servers", *_columns(Text, "cluster", "server"), sa.UniqueConstraint("cluster", "server")

@@ -11,7 +11,6 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import KW_ONLY, dataclass
-from typing import Generic, TypeVar
 
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.log import get_logger
@@ -19,7 +18,6 @@ from zkdash.common.tasks import GRACE_S, Later, MinInterval, Wakeup, cancel, lat
 from zkdash.store.errors import StoreUnavailable
 
 L = get_logger(__name__)
-Item = TypeVar("Item")
 BATCH_SIZE = 250
 STORE_RETRY_DELAY_S = 2.0
 """The delay before the next run if the store was unavailable."""
@@ -41,7 +39,7 @@ class WriteProblem:
 
 
 @dataclass(eq=False)
-class BatchWriter(Generic[Item]):
+class BatchWriter[Item]:
     """Writes items in a task of its own.
 
     `write` saves a batch of items in one transaction. While it raises StoreUnavailable, the writer keeps all items,

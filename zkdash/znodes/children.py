@@ -241,7 +241,7 @@ async def _read_stats(cluster: ClusterReader, znode_paths: Sequence[str]) -> Sta
     try:
         async with asyncio.timeout(MAX_STATS_FACTOR * STATS_S):
             return await cluster.stats(znode_paths, max_silence_s=STATS_S)
-    except (TimeoutError, ReplyTimedOut, ClusterUnavailable, InvalidPath):
+    except TimeoutError, ReplyTimedOut, ClusterUnavailable, InvalidPath:
         return StatsOfPaths()
 
 

@@ -71,7 +71,7 @@ async def export(
     walk: TreeWalk | None = None,
     wait_s: float = 0.0,
     replacements: Replacements | None = None,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the file in pieces, reading on demand. Raises the same as TreeWalk.batches; the file is then incomplete.
 
     If the connection to the cluster is lost, the export waits up to `wait_s` for it to return, and continues.
@@ -99,7 +99,7 @@ async def export_known(
     options: ExportOptions,
     incomplete_parents: Sequence[str] = (),
     replacements: Replacements | None = None,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the file for znodes that have already been read, in pieces.
 
     Some children of `incomplete_parents` are missing. Masked secrets are counted in `replacements`.

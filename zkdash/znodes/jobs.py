@@ -144,7 +144,7 @@ class Job(Version, ABC):
 J = TypeVar("J", bound=Job)
 
 
-def create_with_huge_lists(create_job: Callable[[], J]) -> J:
+def create_with_huge_lists[J: Job](create_job: Callable[[], J]) -> J:
     """Create a job that reads the whole tree, because somebody has asked for that."""
     job = create_job()
     job.reads_huge_lists = True

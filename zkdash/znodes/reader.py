@@ -286,9 +286,7 @@ class ClusterReader:
         is_listed = None if self.may_see_all(root) else self.may_list
         return Frontier(self._cluster._to_server_path(root), root, data=data, passes=is_listed)
 
-    async def crawl(
-        self, root: str, *, data: bool, resume: Frontier, whole: bool = False
-    ) -> AsyncGenerator[Batch, None]:
+    async def crawl(self, root: str, *, data: bool, resume: Frontier, whole: bool = False) -> AsyncGenerator[Batch]:
         """Like `zkdash.zookeeper.crawl.crawl`, but skips hidden znodes and masks secrets."""
         sees_whole_subtree = self.may_see_all(root)
         try:
@@ -311,7 +309,9 @@ class ClusterReader:
         is_unchanged = all(masked is stored for masked, stored in zip(masked_values, batch.data, strict=True))
         if is_unchanged:
             return batch
-        return replace(batch, data=masked_values, stats=list(map(with_masked_size, batch.stats, masked_values)))
+        return replace(
+            batch, data=masked_values, stats=list(map(with_masked_size, batch.stats, masked_values, strict=False))
+        )
 
     async def _drop_hidden_znodes(self, batch: Batch) -> Batch:
         """Return the batch without hidden znodes, which aren't counted either."""

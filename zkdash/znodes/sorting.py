@@ -13,7 +13,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
@@ -22,7 +22,6 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.bulk_reads import MAX_UNPACED_SIZE, DataAnswer
 
-T = TypeVar("T")
 ITEMS_PER_STEP = 10_000
 SAMPLES_PER_STEP = 100
 """How many samples of each part are used to determine where to split."""
@@ -40,7 +39,7 @@ MAX_NAMES_ON_LOOP = 150_000
 """Selecting the first page of up to this many names takes about 5 ms, no longer than starting a thread."""
 
 
-def sort_in_steps(items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[T]:
+def sort_in_steps[T](items: Sequence[T], key: Callable[[T], Any] | None = None) -> list[T]:
     """Return the same as `sorted`, but in short steps."""
     # Parts are sorted one by one, and then all are split at the same pivots. The pieces between two pivots make up a
     # bucket of about the size of a part, and the sorted buckets follow each other.

@@ -104,7 +104,7 @@ def _ask_name_service(host: str) -> Sequence[str]:
     """Return the IP addresses of a host name, or none if it isn't found. It may take many seconds."""
     try:
         entries = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (socket.gaierror, UnicodeError):
+    except socket.gaierror, UnicodeError:
         return ()
 
     ips = [str(socket_address[0]) for *_, socket_address in entries]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, islice
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kazoo.exceptions import NoAuthError, NoNodeError, UnimplementedError, ZookeeperError
 from kazoo.protocol.serialization import GetChildren, GetData
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.read_only_client import LoopResult
 
 T = TypeVar("T")
-DataAnswer: TypeAlias = tuple[bytes | None, ZnodeStat] | Exception
-AclAnswer: TypeAlias = list[ACL] | Exception
-ChildrenAnswer: TypeAlias = list[str] | Exception
+type DataAnswer = tuple[bytes | None, ZnodeStat] | Exception
+type AclAnswer = list[ACL] | Exception
+type ChildrenAnswer = list[str] | Exception
 NO_STATS: Mapping[str, ZnodeStat] = MappingProxyType({})
 MAX_PARSED_ON_LOOP_BYTES = 128 * 1024
 """More results are parsed outside the event loop."""
@@ -231,7 +231,7 @@ def was_left_out(value: bytes | None, stat: ZnodeStat) -> bool:
     return value is None and stat.dataLength > 0
 
 
-async def _run_together(*reads: Awaitable[T]) -> list[T]:
+async def _run_together[T](*reads: Awaitable[T]) -> list[T]:
     """Like `asyncio.gather`, but an error cancels the other reads."""
     tasks = [asyncio.ensure_future(read) for read in reads]
     try:

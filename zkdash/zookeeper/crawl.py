@@ -111,7 +111,7 @@ def crawl(
     resume: Frontier | None = None,
     needs_total: bool = True,
     whole: bool = False,
-) -> AsyncGenerator[Batch, None]:
+) -> AsyncGenerator[Batch]:
     """Read every znode from `root` down: its path and number of children, and with `data` its value and stat.
 
     A huge list of children fails with HugeList, unless somebody has asked for the `whole` tree.
@@ -145,7 +145,7 @@ async def crawl_with_client(
     resume: Frontier | None = None,
     needs_total: bool = True,
     max_children: float = math.inf,
-) -> AsyncGenerator[Batch, None]:
+) -> AsyncGenerator[Batch]:
     """Like `crawl`, but for the path `server_root` on the server, which is displayed as `displayed_root`."""
     async with client.crawls.turn:
         running_crawl = _Crawl(client, resume or Frontier(server_root, displayed_root, data=data), max_children)
@@ -199,10 +199,10 @@ class _Crawl:
                 self._total_count = 1 + await wait_for_reply(self._client.connection, reply)
             except (*CONNECTION_ERRORS, ReplyTimedOut) as error:
                 raise self._to_crawl_stopped(error) from None
-            except (ZookeeperError, InvalidReply):
+            except ZookeeperError, InvalidReply:
                 self._total_count = None  # the first reply will contain the error
 
-    async def read_replies(self, rate_limit: float | None) -> AsyncGenerator[CrawlReply, None]:
+    async def read_replies(self, rate_limit: float | None) -> AsyncGenerator[CrawlReply]:
         """Yield the replies. The next set is always started before the current one is awaited."""
         current_set: _PendingSet | None = None
         next_set: _PendingSet | None = None

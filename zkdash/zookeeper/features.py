@@ -148,7 +148,7 @@ class FeatureFinder:
             try:
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
                     answer = await four_letter.ask(address.ip, address.port, word, tls=tls, host=address.host)
-            except (CommandError, TimeoutError):
+            except CommandError, TimeoutError:
                 continue
             if version := find_zookeeper_version(answer.decode(errors="replace")):
                 return version

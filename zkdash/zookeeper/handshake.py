@@ -185,7 +185,7 @@ async def open_session(
         raise ConnectFailed(reason, hung_up=True, diagnosis=Diagnosis.NOT_SERVING) from None
     except ssl.SSLError as error:
         raise ConnectFailed(f"TLS failed: {describe_tls_error(error)}", diagnosis=diagnose_tls_error(error)) from None
-    except (ConnectionResetError, ConnectionAbortedError, BrokenPipeError):
+    except ConnectionResetError, ConnectionAbortedError, BrokenPipeError:
         if tls is not None and frames is None:
             raise ConnectFailed("TLS failed: the server hung up", hung_up=True, during_tls_handshake=True) from None
         raise ConnectFailed("closed the connection", hung_up=True) from None
@@ -442,9 +442,9 @@ async def has_tls_mismatch(address: Address, *, uses_tls: bool) -> bool | None:
         async with asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
             request = b"srvr" if uses_tls else build_client_hello()
             answer = await send_and_receive(request, address.ip, address.port)
-    except (ConnectionResetError, ConnectionAbortedError, BrokenPipeError):
+    except ConnectionResetError, ConnectionAbortedError, BrokenPipeError:
         return False
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return None
 
     if uses_tls:
@@ -464,7 +464,7 @@ async def identify_other_service(address: Address) -> Explanation | None:
     try:
         async with asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
             answer = await send_and_receive(b"srvr\r\n\r\n", address.ip, address.port)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return None
     return _recognize_protocol(answer)
 

@@ -153,7 +153,7 @@ async def accepts_connections(address: Address) -> bool:
     try:
         async with asyncio.timeout(CONFIG_READ_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address.ip, address.port)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     writer.transport.abort()
     return True
@@ -214,7 +214,7 @@ async def read_dynamic_config(container: ClusterContainer) -> bytes | None:
     try:
         async with asyncio.timeout(CONFIG_READ_TIMEOUT_S):
             value, _ = await container.ZooKeeper.Client.get_async(CONFIG_PATH)
-    except (TimeoutError, KazooException, OSError):
+    except TimeoutError, KazooException, OSError:
         return None
     return value or b""
 

@@ -256,7 +256,7 @@ async def fetch_last_zxid(container: ClusterContainer) -> int:
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             await client.sync_async("/")
-    except (KazooException, TimeoutError):
+    except KazooException, TimeoutError:
         raise CannotListen("the cluster isn't responding") from None
     return int(client.last_zxid)
 
@@ -333,7 +333,7 @@ async def listen(
     member_ids: Collection[int],
     tls: TlsConfig | None = None,
     sasl: SaslConfig | None = None,
-) -> AsyncGenerator[NewTransactions, None]:
+) -> AsyncGenerator[NewTransactions]:
     """Yield all transactions committed after the zxid `after_zxid`, without gaps.
 
     The first item, which may be empty, means that listening has started. `member_ids` are the ids of the ensemble's

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias, cast
+from typing import NamedTuple, cast
 
 from kazoo.exceptions import EXCEPTIONS, ConnectionLoss, OperationTimeoutError, SessionExpiredError, ZookeeperError
 from kazoo.protocol.serialization import GetChildren, GetChildren2, GetData, long_struct, write_string
@@ -49,8 +49,8 @@ request with an error, even pings. It announces the end of a session with a repl
 """
 NO_WATCH = b"\0"
 """The end of a request to read a path."""
-Operation: TypeAlias = GetData | GetChildren
-Result: TypeAlias = tuple[bytes | None, ZnodeStat] | list[str] | ZookeeperError
+type Operation = GetData | GetChildren
+type Result = tuple[bytes | None, ZnodeStat] | list[str] | ZookeeperError
 """The result of GetData or GetChildren, or the error of this operation."""
 UNSIGNED_64 = (1 << 64) - 1
 """`number & UNSIGNED_64` makes a number unsigned."""

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kazoo.exceptions import BadArgumentsError, ConnectionLoss, NoAuthError, NoNodeError
 from kazoo.protocol.serialization import Exists, GetACL
@@ -35,9 +35,9 @@ from zkdash.zookeeper.reply_budget import get_reply_budget
 if TYPE_CHECKING:
     from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
 
-RawResult: TypeAlias = bytes | ReplyTooLarge | HugeList
+type RawResult = bytes | ReplyTooLarge | HugeList
 """One result in the format of a MultiRead reply. Its lengths have been checked."""
-Ask: TypeAlias = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
+type Ask = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
 """Calls a function that sends requests, and returns its result unless the server takes too long."""
 MAX_PIPELINED_REQUESTS = 64
 """How many requests one reader has pending by default."""

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.connection import LoopConnection
 
-T = TypeVar("T")
 CHECKS_PER_S = 5
 SLOW_REPLY_TIMEOUT_S = 20.0
 MIN_PROGRESS_BYTES = 128 * 1024
@@ -30,7 +29,7 @@ class ReplyTimedOut(Exception):
         self.duration_s = duration_s
 
 
-async def wait_for_reply(connection: LoopConnection, reply: Awaitable[T], max_silence_s: float | None = None) -> T:
+async def wait_for_reply[T](connection: LoopConnection, reply: Awaitable[T], max_silence_s: float | None = None) -> T:
     """Return the reply. Raises ReplyTimedOut if the server is silent for `max_silence_s`, or sends too slowly.
 
     Without `max_silence_s`, this outlasts every stall that the connection does.

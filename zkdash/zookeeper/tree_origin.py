@@ -45,7 +45,7 @@ async def read_tree_origin(container: ClusterContainer) -> TreeOrigin | None:
             first_epoch = await _read_first_epoch(container)
     except NoAuthError:
         first_epoch = None
-    except (TimeoutError, KazooException, OSError):
+    except TimeoutError, KazooException, OSError:
         return None
     return TreeOrigin(get_epoch(client.last_zxid), first_epoch)
 

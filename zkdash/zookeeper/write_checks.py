@@ -407,7 +407,7 @@ class CheckSession:
                 return self._session_id == opened_id
         except SessionExpiredError:
             return False
-        except (ConnectFailed, AuthFailedError, TimeoutError):
+        except ConnectFailed, AuthFailedError, TimeoutError:
             return None
         finally:
             self.close_without_waiting()

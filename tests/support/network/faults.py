@@ -12,13 +12,12 @@ import socket
 import struct
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from tests.support.deadlines import patience_s
 from tests.support.network.serving import stop_listening
 from zkdash.demo import LOOPBACK, free_port
 
-T = TypeVar("T")
 CHUNK_BYTES = 65_536
 _lock = threading.Lock()
 _loop: asyncio.AbstractEventLoop | None = None
@@ -190,7 +189,7 @@ def without_session(request: bytes) -> bytes:
     return request[:20] + bytes(8) + request[28:32] + bytes(16) + request[48:]
 
 
-def _on_loop(work: Coroutine[Any, Any, T]) -> T:
+def _on_loop[T](work: Coroutine[Any, Any, T]) -> T:
     global _loop
     with _lock:
         if _loop is None:

@@ -72,7 +72,7 @@ class Programs:
                 raise TimeoutError(f"{', '.join(ended)} ended before {what}")
             try:
                 return condition()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 return None
 
         try:

@@ -15,7 +15,7 @@ from zkdash.web.api.streams import has_disconnected, stream
 async def test_download_that_is_abandoned_before_its_first_byte_is_no_error(caplog: pytest.LogCaptureFixture) -> None:
     steps = []
 
-    async def read_slowly(request: web.Request) -> AsyncGenerator[bytes, None]:
+    async def read_slowly(request: web.Request) -> AsyncGenerator[bytes]:
         steps.append("started")
         await until(lambda: has_disconnected(request))
         try:

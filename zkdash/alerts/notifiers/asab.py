@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 from urllib.parse import quote
 
 from zkdash.alerts.deliveries import Delivery
@@ -19,7 +19,7 @@ from zkdash.config.options import Option, SectionReader
 PROVIDERS = ("opsgenie", "pagerduty")
 _SECTION_PREFIX = "asab:alert:"
 _REQUIRED_OPTIONS_BY_PROVIDER = {"opsgenie": ("api_key",), "pagerduty": ("integration_key",)}
-Section: TypeAlias = tuple[str, tuple[tuple[str, str], ...]]
+type Section = tuple[str, tuple[tuple[str, str], ...]]
 """A provider's name, and the options of its section."""
 
 

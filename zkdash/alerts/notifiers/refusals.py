@@ -106,7 +106,7 @@ def extract_reason(body: str, hide_secrets: Callable[[str], str]) -> str:
     """Return the reason that the body of a response gives; empty if it's a web page or gives none."""
     try:
         reason = _extract_reason_from_json(json.loads(body))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         is_html_or_broken_json = body.lstrip().startswith(("<", "{", "["))
         reason = "" if is_html_or_broken_json else body
 
@@ -134,5 +134,5 @@ def _extract_response_body(log: str) -> str:
     match = _BYTES_LITERAL.search(log)
     try:
         return str(ast.literal_eval(match[0]).decode(errors="replace")) if match else ""
-    except (ValueError, SyntaxError):
+    except ValueError, SyntaxError:
         return ""

@@ -114,7 +114,7 @@ async def _to_visible_json(request: web.Request, entry: AuditEntry) -> AuditEntr
 
 async def _stream_lines(
     request: web.Request, audit_filter: AuditFilter, file_format: AuditFormat
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield all entries as the lines of a file."""
     column_names = AuditEntryJson.types().keys()
     yield to_csv_line(column_names) if file_format is AuditFormat.CSV else b""

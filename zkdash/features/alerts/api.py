@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable, Iterator
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from aiohttp import web
 
@@ -48,7 +48,6 @@ from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleAlerts, visible_to
 from zkdash.web.core.words import silence_state
 
-T = TypeVar("T")
 # The statuses with which an operation may fail, besides those that all have.
 Patterns = Annotated[
     list[Annotated[str, Keywords(minLength=1, maxLength=MAX_PATTERN_LENGTH)]], Keywords(maxItems=MAX_PATTERNS), list
@@ -685,7 +684,7 @@ def _replayed_message_to_json(alerts: VisibleAlerts, message: PastMessage) -> Re
     return ReplayedMessage.from_object(message, incidents=incidents)
 
 
-async def _run_action(action: Awaitable[T], *, error_field: str) -> T:
+async def _run_action[T](action: Awaitable[T], *, error_field: str) -> T:
     """Return the result of an action. Raises 400 for an error in this field, and 409 if it's no longer possible."""
     try:
         return await action

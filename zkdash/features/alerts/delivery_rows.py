@@ -114,7 +114,7 @@ def build_row(delivery: Delivery) -> DeliveryRow:
     """The delivery must be redacted for the user."""
     try:
         message = orjson.loads(delivery.payload)["data"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         message = {}
     error, step = split_next_step(delivery.last_error, delivery.last_status)
     return DeliveryRow(

@@ -107,7 +107,7 @@ async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdent
     try:
         async with asyncio.timeout(_TEAM_VIEWS_TIMEOUT_S):
             views = await request.app[SHARE_LINKS].list_team_views()
-    except (StoreUnavailable, TimeoutError):
+    except StoreUnavailable, TimeoutError:
         return None
     views += list_declared_views(request.app[ZKDASH].config.sharing.views)
     names = {cluster.name for cluster in clusters}

@@ -147,7 +147,7 @@ def next_morning(after: int, zone_name: str) -> int:
         morning = local.replace(hour=8, minute=0, second=0, microsecond=0)
         if morning <= local:
             morning += timedelta(days=1)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError("choose a start within the next ten years") from None
     return round(morning.timestamp() * 1000)
 

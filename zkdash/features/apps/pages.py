@@ -129,7 +129,7 @@ async def _find_application_to_show(request: web.Request, cluster: ClusterReader
     app_type, path = _parse_type_and_path(request)
     try:
         status, path = _choose_application(service.latest(cluster.name), cluster, app_type, path)
-    except (web.HTTPNotFound, web.HTTPServiceUnavailable):  # it may have appeared since the last reading
+    except web.HTTPNotFound, web.HTTPServiceUnavailable:  # it may have appeared since the last reading
         return _ShownApplication(*await find_requested_application(request))
 
     is_followed = service.is_followed(cluster.name, status.application) and not status.outdated
@@ -211,7 +211,7 @@ async def _fetch_connections(server_queries: ServerQueries, cluster: ClusterRead
     return {hex_id(connection.session): connection for connection in connections}
 
 
-async def follow_application(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_application(request: web.Request) -> AsyncGenerator[None]:
     """Keep the application of an open page current."""
     status, path = await find_requested_application(request)
     cluster = request.match_info["name"]

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import product
-from typing import TypeVar
 
 from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
-
-T = TypeVar("T")
 
 USUAL_ENSEMBLE_SIZES = (3, 5)
 
@@ -69,7 +66,7 @@ def _is_standalone(history: list[CheckResult]) -> bool:
     return all(result.election_epoch == 0 for result in history)
 
 
-def _group(items: list[T], belong_together: Callable[[T, T], bool]) -> list[list[T]]:
+def _group[T](items: list[T], belong_together: Callable[[T, T], bool]) -> list[list[T]]:
     """Group the items that belong together, directly or through others."""
     groups: list[list[T]] = []
     for item in items:

@@ -14,14 +14,12 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from types import FrameType
-from typing import TypeVar, cast
+from typing import cast
 
 from zkdash.common.cgroup import read_memory_limit
 from zkdash.common.system import limit_own_data
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles
-
-T = TypeVar("T")
 
 BASE_MEMORY_BYTES = 1 << 30
 MEMORY_PER_FILE_BYTE = 8
@@ -76,7 +74,7 @@ def cpu_budget(*files: ServerFiles) -> Iterator[None]:
         signal.signal(signal.SIGPROF, previous_handler)
 
 
-def run_in_worker(function: Callable[..., T], files: ServerFiles, *arguments: object) -> T:
+def run_in_worker[T](function: Callable[..., T], files: ServerFiles, *arguments: object) -> T:
     """Return `function(files, *arguments)` from a new process with the limits for these files. Raises FileError."""
     worker = subprocess.run(  # noqa: S603 - this Python, with fixed arguments
         [sys.executable, "-P", "-c", _WORKER_CODE],

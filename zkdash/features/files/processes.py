@@ -65,7 +65,7 @@ class WorkerProcess:
             if not 0 < length <= MAX_MESSAGE_BYTES:
                 raise WorkerEndedError
             return pickle.loads(await self._reader.readexactly(length))  # noqa: S301 - from worker.py
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise WorkerEndedError from None
 
     async def wait_until_ended(self) -> None:

@@ -9,7 +9,7 @@ def format_time(time_ms: int) -> str:
     """Format UTC ms so that `--at` reads it again: "2026-12-24 03:12:07.250 UTC"."""
     try:
         moment = datetime.fromtimestamp(time_ms // 1000, UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return f"{time_ms} ms after 1970"
     return f"{moment:%Y-%m-%d %H:%M:%S}.{time_ms % 1000:03} UTC"
 

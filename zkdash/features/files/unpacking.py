@@ -73,7 +73,7 @@ def unpack_gzip(source: BinaryIO) -> Iterator[bytes]:
                 yield block
     except EOFError:
         raise DamagedFile("it's truncated") from None
-    except (zlib.error, gzip.BadGzipFile):
+    except zlib.error, gzip.BadGzipFile:
         raise DamagedFile("it isn't valid gzip") from None
 
 

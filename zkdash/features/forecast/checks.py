@@ -399,7 +399,9 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
         is_nearly_full = NEARLY_FULL_HEAP_FRACTION * max_heap_bytes < needed_bytes < max_heap_bytes
         if growth_bytes_per_ms and is_nearly_full:
             hourly_sizes = history.get_hourly_averages(server, DATA_SIZE_METRIC)
-            hourly_bytes = map(_estimate_heap_bytes, hourly_sizes, history.get_hourly_averages(server, "znode_count"))
+            hourly_bytes = map(
+                _estimate_heap_bytes, hourly_sizes, history.get_hourly_averages(server, "znode_count"), strict=False
+            )
             yield Forecast(
                 check="heap",
                 text=f"The data on {server} will fill its heap.",

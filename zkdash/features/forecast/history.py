@@ -6,11 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from statistics import fmean, median
-from typing import TypeVar
 
 from zkdash.common.spans import DAY_MS
-
-Value = TypeVar("Value")
 
 HOURS_PER_DAY = 24
 DAYS_PER_WEEK = 7
@@ -122,7 +119,7 @@ def _is_growth_steady(daily_growth: Sequence[float]) -> bool:
     return sum(daily_growth) > STEADY_WEEK_FACTOR * max(daily_growth)  # no single day dominates
 
 
-def split_into_days(hours: Sequence[Value]) -> list[Sequence[Value]]:
+def split_into_days[Value](hours: Sequence[Value]) -> list[Sequence[Value]]:
     return [hours[start : start + HOURS_PER_DAY] for start in range(0, len(hours), HOURS_PER_DAY)]
 
 

@@ -319,11 +319,11 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed_tex
         path = paths.from_text(parent)
         async with asyncio.timeout(ZNODES_TIMEOUT_S):
             children_page, _ = await request.app[CHILDREN].page(cluster, path, limit=MAX_HITS_PER_KIND, prefix=prefix)
-    except (NoNodeError, InvalidPath):
+    except NoNodeError, InvalidPath:
         return []
     except NoAuthError:
         return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} · no permission to list children")]
-    except (ClusterUnavailable, TimeoutError):
+    except ClusterUnavailable, TimeoutError:
         return [_offer_typed_path(cluster, path, prefix, f"{cluster.label} timed out")]
     is_missing_from_old_list = children_page.listed_at is not None and not children_page.names
     if children_page.is_unlisted or is_missing_from_old_list:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
@@ -19,7 +18,6 @@ from zkdash.zookeeper.facts import ClusterFacts
 
 MAX_SAMPLE_AGE_MS = 120_000
 """Servers that haven't been probed for this long are left out, because their values aren't known."""
-Labels = TypeVar("Labels", bound=tuple[str, ...])
 ClusterAndServer = tuple[str, str]
 
 
@@ -46,7 +44,7 @@ METRIC_KINDS = {
 }
 
 
-def build_family(name: str, values: Mapping[Labels, float | None]) -> Metric:
+def build_family[Labels: tuple[str, ...]](name: str, values: Mapping[Labels, float | None]) -> Metric:
     """Return a metric. The keys of `values` are the values of its labels; None is a value that isn't known."""
     definition = METRIC_KINDS[name]
     family_type = CounterMetricFamily if definition.counter else GaugeMetricFamily

@@ -25,7 +25,6 @@ from zkdash.common.tasks import Work
 from zkdash.ensemble.server_states import ServerState
 from zkdash.features.metrics.families import (
     ClusterAndServer,
-    Labels,
     build_family,
     build_server_families,
     build_state_families,
@@ -213,7 +212,9 @@ class Metrics(SitePart, Collector):
             self._event_loop_lag.observe(max(0.0, loop.time() - due_at))
 
 
-def _select_counts(counts: Mapping[Labels, int], clusters: Collection[str]) -> dict[Labels, int]:
+def _select_counts[Labels: tuple[str, ...]](
+    counts: Mapping[Labels, int], clusters: Collection[str]
+) -> dict[Labels, int]:
     """Return the counts of these clusters, sorted by their labels, of which the cluster is the first."""
     return {labels: count for labels, count in sorted(counts.items()) if labels[0] in clusters}
 

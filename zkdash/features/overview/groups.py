@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import combinations
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from zkdash.common.natural_order import to_natural_key
 from zkdash.common.tags import KEY, ClusterIdentity
@@ -29,7 +29,7 @@ NON_PRODUCTION_WORDS = frozenset(
 NEGATED_PRODUCTION = re.compile(rf"(?<![a-z0-9])(?:no[nt]?|pre)[^a-z0-9]*(?:{'|'.join(PRODUCTION_WORDS)})(?![a-z0-9])")
 ENVIRONMENT_KEYS = ("env", "environment")
 TAG_PREFIX = "tag:"
-Clusters: TypeAlias = tuple[ClusterIdentity, ...]
+type Clusters = tuple[ClusterIdentity, ...]
 
 
 def rank_environment(cluster: ClusterIdentity) -> int:

@@ -236,7 +236,7 @@ async def hide_unheard(request: web.Request) -> web.Response:
     return response
 
 
-async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_board(request: web.Request) -> AsyncGenerator[None]:
     """Yield whenever the board has changed."""
     change_counter = request.app[BOARD].change_counter
     last_seen = change_counter.number

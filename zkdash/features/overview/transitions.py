@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from zkdash.common.events import Cause, State
 from zkdash.zookeeper.states import ClusterStatus
@@ -18,7 +18,7 @@ class Transition(NamedTuple):
     at: int
 
 
-Transitions: TypeAlias = tuple[Transition, ...]
+type Transitions = tuple[Transition, ...]
 """The oldest comes first."""
 
 

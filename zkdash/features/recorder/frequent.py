@@ -9,7 +9,6 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from zkdash.common.spans import MINUTE_MS
 from zkdash.features.recorder.changes import Change, Operation
@@ -24,7 +23,6 @@ MAX_NEW_CHILDREN = 10_000
 """The maximum number of new children recorded at a flush. Further ones are only counted."""
 MAX_HELD_BYTES = 8 * 1024 * 1024
 """The maximum size of the data held in memory until the next flush."""
-T = TypeVar("T")
 
 
 class RateLimit:
@@ -85,7 +83,7 @@ class CountedChildren:
         return changes
 
 
-class FrequentChanges(Generic[T]):
+class FrequentChanges[T]:
     """Holds back frequent writes to a znode, and frequently created children, until the next flush.
 
     `measure_bytes` returns how many bytes of data are kept with a held change.

@@ -594,7 +594,7 @@ class ListeningRecorder(Recorder):
                         newest_recorded_zxid=NO_ZXID if is_first_read else newest_recorded_zxid,
                     )
                 break
-            except (ClusterUnavailable, CrawlStopped, CannotListen):
+            except ClusterUnavailable, CrawlStopped, CannotListen:
                 await asyncio.sleep(RETRY_DELAY_S)
 
         await self._run_in_store_with_retries(close_gaps)

@@ -165,7 +165,7 @@ class RecordedChanges:
             return None
         return RecursiveDeletion(znode_count=deleted_count, last_intact_at=began_at - 1)
 
-    async def _read_writes_backwards(self, cluster: str, path: str, at: int) -> AsyncGenerator[Row, None]:
+    async def _read_writes_backwards(self, cluster: str, path: str, at: int) -> AsyncGenerator[Row]:
         """Yield the creations, writes and deletions in a subtree up to a time (UTC ms), newest first."""
         last_id = None
         async with self._store.connect() as connection:

@@ -51,7 +51,7 @@ class RestartSilences(Service):
     async def _end_silence(self, silence: Silence) -> None:
         try:
             await self._alerts.actions.end_silence(silence.id, by="zkdash")
-        except (LookupError, StoreUnavailable):
+        except LookupError, StoreUnavailable:
             pass  # somebody else has ended it, or the next round tries again
         finally:
             del self._ending_tasks[silence.id]

@@ -61,7 +61,7 @@ async def _find_clusters_with_losses(
         ipaddress.ip_address(address)  # raises ValueError for a mere part of an address
         async with asyncio.timeout(STORE_TIMEOUT_S):
             losses = await dashboard.store.read(queries.find_times_of_client, address)
-    except (ValueError, StoreUnavailable, TimeoutError):
+    except ValueError, StoreUnavailable, TimeoutError:
         return []  # the search still shows the connected clients
 
     # A loss is stored for only one of the clusters that shared their servers.

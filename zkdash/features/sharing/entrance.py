@@ -56,7 +56,7 @@ async def unlock_link(request: web.Request) -> web.Response:
     form = await read_form(request, ("password",))
     try:
         is_correct = await _check_password(request, share, form["password"])
-    except (TooManyGuesses, TooManySignIns):
+    except TooManyGuesses, TooManySignIns:
         return _reject_too_many_guesses()
     if not is_correct:
         await audit_link(request, "share-refused", share, why="wrong password")

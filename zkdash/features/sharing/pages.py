@@ -117,7 +117,7 @@ async def build_outage_title(page: SharedPage, *, as_ongoing: bool = False) -> s
         return ""
     try:
         outage = await require_outage(page.request)
-    except (web.HTTPNotFound, StoreUnavailable):
+    except web.HTTPNotFound, StoreUnavailable:
         return ""
 
     label = visible_to(page.request).clusters.label(outage.cluster)

@@ -59,7 +59,7 @@ def build_day_runs(
     edges = [*range(since, now + 1, DAY_MS), now]
     days = history.compute_days_between(edges)
     disrupted_ms = disruptions.sum_ms_between(edges)
-    descriptions = list(map(_describe_day, days, map(bool, disrupted_ms)))
+    descriptions = list(map(_describe_day, days, map(bool, disrupted_ms), strict=False))
     if impact in DISRUPTIONS:
         descriptions[-1] = _describe_day(days[-1], was_disrupted=True)
     elif impact is not Impact.NONE and not days[-1].outage_ms:

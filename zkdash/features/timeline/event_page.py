@@ -61,7 +61,7 @@ async def _require_event_or_redirect(request: web.Request) -> Event:
     visible = visible_to(request)
     try:
         return await require_event(request)
-    except (web.HTTPNotFound, StoreUnavailable):
+    except web.HTTPNotFound, StoreUnavailable:
         event_id = parse_id(request.match_info["id"])
         if event_id is None or not visible.events.lacks_recent or is_live_update() or is_for_share_link(request):
             raise

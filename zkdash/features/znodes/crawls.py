@@ -178,7 +178,7 @@ def build_live_updates(parse_query: Callable[[web.Request], CrawlQuery[J] | None
         query = parse_query(request)
         return query is not None and request.app[CRAWLS].jobs.find(query.key) is job
 
-    async def follow(request: web.Request) -> AsyncGenerator[None, None]:
+    async def follow(request: web.Request) -> AsyncGenerator[None]:
         resume_count = 0
         # The page's job changes when somebody starts over, or when a reload of the configuration changes its clusters.
         while (query := parse_query(request)) is not None:

@@ -436,7 +436,7 @@ def _ranking_to_json(amounts_and_paths: list[tuple[int, str]]) -> list[TopZnode]
 
 async def _stream_results(
     job: Job, results: ResultFile, summarize: Callable[[], SearchResult | CompareResult]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield a job's results until it ends, and b"" in between, so that a client's disconnection is noticed."""
     sent_count = 0
     while True:

@@ -420,7 +420,7 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
     return links
 
 
-async def follow_znode(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_znode(request: web.Request) -> AsyncGenerator[None]:
     """Yield whenever the znode of an open page has changed."""
     async with aclosing(request.app[WATCHED_ZNODES].follow(request, parse_znode_path(request))) as changes:
         async for _ in changes:

@@ -57,7 +57,7 @@ async def show_branches(request: web.Request) -> web.Response:
     return render(request, "znodes/_update_tree.html", cluster=cluster, rows_by_branch=rows_by_branch)
 
 
-async def follow_branches(request: web.Request) -> AsyncGenerator[None, None]:
+async def follow_branches(request: web.Request) -> AsyncGenerator[None]:
     """Watch the branches of an open tree, and yield after one of them has changed."""
     wakeup = Wakeup(later)
     find_cluster = partial(find_current_cluster, request)
@@ -110,7 +110,7 @@ async def render_branch_rows(reader: ChildrenReader, cluster: ClusterReader, bra
         level = await read_branch(reader, cluster, branch)
     except NoNodeError:
         return Markup()
-    except (NoAuthError, ReplyTooLarge):
+    except NoAuthError, ReplyTooLarge:
         return None
     if level is None:
         return None

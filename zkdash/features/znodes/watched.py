@@ -77,7 +77,7 @@ class WatchedZnodes(SitePart):
         """Return the watched znode behind an open page."""
         return self._znode_by_key.get(WatchKey(request.match_info["name"], path, get_permissions_key(request)))
 
-    async def follow(self, request: web.Request, path: str) -> AsyncGenerator[None, None]:
+    async def follow(self, request: web.Request, path: str) -> AsyncGenerator[None]:
         """Watch a znode while its page is open, and yield whenever there is something new to show."""
         cluster = request.match_info["name"]
         permissions = get_permissions_key(request)

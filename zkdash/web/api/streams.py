@@ -18,7 +18,7 @@ def has_disconnected(request: web.Request) -> bool:
 
 
 async def stream(
-    request: web.Request, content_type: str, pieces: AsyncGenerator[bytes, None], file_name: str = ""
+    request: web.Request, content_type: str, pieces: AsyncGenerator[bytes], file_name: str = ""
 ) -> web.StreamResponse:
     """Stream a response piece by piece, no faster than the client reads, until it disconnects.
 
@@ -38,7 +38,7 @@ async def stream(
                     return response
                 await response.write(piece)
             await response.write_eof()
-        except (ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable):
+        except ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable:
             if request.transport is not None:
                 request.transport.abort()
         except ConnectionError:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import TypeAlias
 
 from zkdash.common.tags import ClusterIdentity, format_tags
 
@@ -17,7 +16,7 @@ REGION = re.compile(
 """A cloud region. Its hyphens don't separate parts: eu-1, us-east-1, europe-west4."""
 SEPARATOR = re.compile(r"[\s,_.:-]+")
 MAX_LABEL_PARTS = 5
-Traits: TypeAlias = frozenset[tuple[str, str] | str]
+type Traits = frozenset[tuple[str, str] | str]
 """What a cluster may have in common with others: its tags, and the parts of its label in lower case."""
 
 

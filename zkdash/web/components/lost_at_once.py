@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import chain
-from typing import Generic, TypeVar
 
 from zkdash.web.components.labels import Traits
 
@@ -17,18 +16,17 @@ SIMULTANEOUS_WINDOW_MS = 120_000
 MIN_GROUP_SIZE = 3
 NEARLY_ALL_RATIO = 0.8
 """If this share of all clusters is lost at once, zkdash's own network is the likeliest cause."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class _Loss(Generic[T]):
+class _Loss[T]:
     at: int
     end: float
     traits: Traits
     item: T
 
 
-def group_simultaneous_losses(
+def group_simultaneous_losses[T](
     lost: Iterable[tuple[int, Traits, T]], cluster_count: int, get_end: Callable[[T], int | None] = lambda _item: None
 ) -> list[list[T]]:
     """Group clusters that were lost at about the same time and share a tag or a part of their labels.
@@ -49,7 +47,7 @@ def group_simultaneous_losses(
     return groups
 
 
-def _find_next_group(losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T]]:
+def _find_next_group[T](losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T]]:
     """Return the largest group among the losses around the earliest one; otherwise that one alone."""
     earliest = losses[0]
     nearby = [loss for loss in losses if loss.at - earliest.at <= SIMULTANEOUS_WINDOW_MS]
@@ -67,7 +65,7 @@ def _find_next_group(losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T
     return largest if len(largest) >= MIN_GROUP_SIZE else [earliest]
 
 
-def _keep_overlapping(losses: list[_Loss[T]]) -> list[_Loss[T]]:
+def _keep_overlapping[T](losses: list[_Loss[T]]) -> list[_Loss[T]]:
     """Return the most losses that were ongoing at one moment. They are sorted by their start."""
     ends = sorted(loss.end for loss in losses)
     ongoing_count_by_time = {loss.at: begun - bisect_left(ends, loss.at) for begun, loss in enumerate(losses, 1)}

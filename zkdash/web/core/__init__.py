@@ -121,7 +121,7 @@ class Live:
     """When an open page is rendered again: after these messages on the bus, and after each reload."""
 
     topics: tuple[Topic[...], ...] = ()
-    follow: Callable[[web.Request], AsyncGenerator[None, None]] | None = None
+    follow: Callable[[web.Request], AsyncGenerator[None]] | None = None
     """Runs while the page is open, and yields whenever it must be rendered again."""
     check_interval_s: float = 5.0
     """How often it's rendered without a change, at most. Longer for pages that send admin commands to servers."""

@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Awaitable
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 from aiohttp import web
@@ -73,7 +73,6 @@ UNSAVED_REVOCATION = (
     "This zkdash already refuses the access, and will save that as soon as the database can be written. "
     "Until then, other replicas still allow it. If zkdash restarts before that, revoke it again."
 )
-T = TypeVar("T")
 STORE_TIMEOUT_S = 10.0
 """How long a page waits for the database."""
 UNAVAILABLE_STORE_TIMEOUT_S = 1.0
@@ -351,7 +350,7 @@ def _suggest_clusters(request: web.Request, mistyped_name: str) -> list[tuple[st
     return [(f"Did you mean “{name}”?", urls.url_for_cluster(name)) for name in similar_names]
 
 
-async def read_or_none(dashboard: Dashboard, reading: Awaitable[T]) -> T | None:
+async def read_or_none[T](dashboard: Dashboard, reading: Awaitable[T]) -> T | None:
     """Return the result of `reading`, or None if the database can't be read or doesn't answer in time."""
     try:
         async with asyncio.timeout(UNAVAILABLE_STORE_TIMEOUT_S if dashboard.store.is_unavailable else STORE_TIMEOUT_S):

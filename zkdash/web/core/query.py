@@ -18,7 +18,6 @@ from zkdash.common.parsing import NotATime, parse_datetime, to_ms
 from zkdash.web.core.urls import path_without_base
 
 E = TypeVar("E", bound=enum.StrEnum)
-T = TypeVar("T")
 MAX_ID = (1 << 63) - 1
 MAX_ID_DIGITS = len(str(MAX_ID))
 LATEST_TIME_MS = 32_503_680_000_000
@@ -114,7 +113,7 @@ def parse_id(text: str) -> int | None:
     )
 
 
-async def find_by_id(request: web.Request, get: Callable[[int], Awaitable[T | None]], missing: str) -> T:
+async def find_by_id[T](request: web.Request, get: Callable[[int], Awaitable[T | None]], missing: str) -> T:
     """Return the record with the id in the URL. Raises 404 with the text `missing`."""
     record_id = parse_id(request.match_info["id"])
     record = None if record_id is None else await get(record_id)
@@ -144,7 +143,7 @@ def _report_unknown_parameters(request: web.Request, names: Collection[str], all
     request[IGNORED_PARAMETERS] = [_quote(name) for name in unknown]
 
 
-def _parse_choice(name: str, text: str, choices: type[E]) -> E:
+def _parse_choice[E: enum.StrEnum](name: str, text: str, choices: type[E]) -> E:
     try:
         return choices(text)
     except ValueError:

@@ -260,7 +260,7 @@ async def wait_until_rendered(pages: Iterable[OpenPage]) -> None:
                 await page.renderings.wait_for_change(rendering_count)
 
 
-async def follow_source(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None, None]]) -> None:
+async def follow_source(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None]]) -> None:
     """Render a page again when its own source says so, such as the watch on a znode. Retries if the source fails."""
     while True:
         try:

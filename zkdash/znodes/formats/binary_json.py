@@ -67,7 +67,7 @@ def _to_json(data: bytes, read_head: ReadHead) -> str | None:
             if text[0] not in "{[":
                 return None
             lines.append(text)
-    except (NotReadable, struct.error, IndexError):
+    except NotReadable, struct.error, IndexError:
         return None
     return "\n".join(lines) if reader.has_text else None
 

@@ -47,7 +47,7 @@ def is_json(text: str) -> bool:
         return False
     try:
         _DECODER.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 
@@ -68,7 +68,7 @@ def _indent_with_orjson(text: str) -> str | None:
         if _drop_white_space(orjson.dumps(document)) != _drop_white_space(text.encode()):
             return None
         indented = orjson.dumps(document, option=orjson.OPT_INDENT_2).decode()
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+    except orjson.JSONDecodeError, orjson.JSONEncodeError:
         return None
 
     if len(indented) > MAX_OUTPUT_CHARS or _indent_new_line(MAX_INDENT) in indented:

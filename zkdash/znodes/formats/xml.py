@@ -63,7 +63,7 @@ def _check_with_expat(text: str) -> Guess | None:
         parser.Parse(b"", True)  # the end of the document
     except _DeclaresEntities:
         return Guess(Confidence.LIKELY, "with entities", verbatim=True)
-    except (expat.ExpatError, ValueError):
+    except expat.ExpatError, ValueError:
         return None
     return Guess(Confidence.CERTAIN)
 

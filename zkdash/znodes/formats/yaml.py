@@ -40,7 +40,7 @@ def _parses_as_collection(text: str) -> bool:
                 return False
             if depth > LIMITS.depth or event_count > LIMITS.yaml_events:
                 break
-    except (yaml.YAMLError, ValueError, RecursionError):
+    except yaml.YAMLError, ValueError, RecursionError:
         return False
     return collection_count > 0 and depth <= LIMITS.depth
 

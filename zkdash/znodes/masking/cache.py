@@ -10,7 +10,6 @@ from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from threading import Lock
-from typing import TypeVar
 
 from cachetools import LRUCache
 
@@ -20,7 +19,6 @@ from zkdash.znodes.masking import NOT_CHECKED, TOO_MANY_CANDIDATES, MaskedValue,
 from zkdash.znodes.masking.fields import TooMuchWork, WorkBudget
 from zkdash.znodes.masking.rules import MaskingRules
 
-T = TypeVar("T")
 THREADS = 2
 """More threads would only compete with the event loop."""
 MIN_CACHED_BYTES = 4096
@@ -35,7 +33,7 @@ MAX_VALUES_PER_BATCH = 50
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="masking")
 
 
-async def run_on_masking_thread(work: Callable[..., T], *arguments: object) -> T:
+async def run_on_masking_thread[T](work: Callable[..., T], *arguments: object) -> T:
     """Run `work` on a thread reserved for masking, so that it doesn't delay sign-ins and page rendering.
 
     Everybody's masking needs these threads, so `work` must be quick, and must not wait for a limited process.

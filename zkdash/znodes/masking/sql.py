@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from zkdash.znodes.masking.fields import FieldRule, is_value_field
 from zkdash.znodes.masking.shapes import SECRETS, to_valid_utf8
@@ -18,7 +17,7 @@ MAX_CALL_TOKENS = 200_000
 MAX_COLUMN_LIST_CHARS = 10_000
 END_OF_CALL = 0
 SQL_HINT = rf"(?i:\b(?:identified|named)[\s\\/]|\b(?:{'|'.join(FIRST_SECRET_ARGUMENT)})[\s\\nrt]*\()"
-SecretInSql: TypeAlias = tuple[int, int, FieldRule | None]
+type SecretInSql = tuple[int, int, FieldRule | None]
 """The start and end of a secret, and the rule for its column. The end may be END_OF_CALL."""
 _COMMENTS = compile_re2(r"(?s)/\*.*?\*/|--[^\n]*")
 _CREDENTIAL_CLAUSE = compile_re2(

@@ -238,7 +238,7 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
         if isinstance(network_error, OSError) and not isinstance(error, TimeoutError):
             reason = to_command_error(network_error).reason
         raise AdminServerUnreachable(admin_url, reason or "no connection") from None
-    except (aiohttp.ClientError, ValueError):
+    except aiohttp.ClientError, ValueError:
         raise CommandError(FailureReason.NONSENSE, f"{admin_url} doesn't respond like an AdminServer") from None
 
 

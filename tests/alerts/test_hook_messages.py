@@ -47,6 +47,7 @@ async def flap(services, times):
         (to(on=frozenset({"RECOVERED"})), RECOVERIES),
         (to(on=frozenset({"LOST"})), LOSSES[:3]),
         (to(on=ON_BOTH, for_s=25.0), []),
+        (to(settings=WEBHOOK, for_s=25.0), [(105, "flapping"), CALM]),
     ],
 )
 def test_only_a_program_that_asks_for_recoveries_gets_all_of_a_crash_loop(route, kinds):

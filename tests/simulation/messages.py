@@ -108,7 +108,9 @@ def _judge_each_word(channel: Channel, truth: Truth) -> Iterator[Finding]:
         if (not route.gets_recoveries and kind != "firing") or (not route.gets_losses and kind != "resolved"):
             yield Finding("needless-run", word.at, got)
         is_usual = word.message.type == ("cluster.lost" if word.says_out else "cluster.recovered")
-        if (route.is_hook and not is_usual) or (route.gets_every_change and kind == "flapping"):
+        known_ids = {alert["id"] for each in channel.words if each.at < word.at for alert in each.alerts}
+        is_damped = kind == "flapping" and all(alert["id"] in known_ids for alert in word.alerts)
+        if (route.is_hook and not is_usual) or (route.gets_every_change and is_damped):
             yield Finding("wrong-type", word.at, f"{got} as {word.message.type}")
         if word.says_out and not any(
             each.start < word.at < _find_last_chance(channel, each, truth) for each in outages

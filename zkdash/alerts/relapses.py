@@ -20,6 +20,8 @@ def get_latest_relapse(candidate: Candidate, conditions: Mapping[IncidentKey, Co
     current = [condition for condition in own_conditions if condition.is_true == incident.firing]
     if not incident.is_flapping or not incident.firing_level or not current:
         return incident
+    if not incident.firing and not candidate.is_notified:  # no relapse was sent, so the flapping itself is the news
+        return incident
 
     if incident.firing:
         first = min(current, key=lambda condition: condition.since)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Self
 
 import aiosqlite
@@ -19,17 +19,28 @@ class SqliteConnection(aiosqlite.Connection):
 
     _is_stopping = False
     _stopped: asyncio.Future[None] | None = None
+    _opened: sqlite3.Connection | None = None
+    """Only the thread uses this. aiosqlite forgets a connection if it's cancelled or stopped while that opens."""
+
+    def __init__(self, connector: Callable[[], sqlite3.Connection], iter_chunk_size: int) -> None:
+        super().__init__(self._open, iter_chunk_size)
+        self._open_database = connector
+
+    def _open(self) -> sqlite3.Connection:
+        self._opened = self._open_database()
+        return self._opened
+
+    def _close_opened(self) -> None:
+        if self._opened is not None:
+            self._opened.close()
 
     async def _connect(self) -> Self:
-        """Open the database. If the thread is stopped meanwhile, it may end before it knows what to close."""
         await super()._connect()
         if self._stopped is None:
             return self
 
         await self._stopped
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
+        self._connection = None
         raise sqlite3.OperationalError("the store is closed")
 
     @contextmanager
@@ -51,6 +62,7 @@ class SqliteConnection(aiosqlite.Connection):
         """Stop the thread after its current task. Returns a future that is done then; None if it never ran."""
         if not self._is_stopping:
             self._is_stopping = True
+            self._tx.put_nowait((None, self._close_opened))
             self._stopped = super().stop()
         return self._stopped
 

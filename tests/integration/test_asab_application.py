@@ -20,7 +20,7 @@ IMPORTS = {
     "zkdash": "from zkdash.zookeeper.container import ClusterContainer as Container",
 }
 PROGRAM = """
-import sys, asab, asab.zookeeper
+import asyncio, sys, asab, asab.zookeeper
 
 def say(*words):
     # One write for each line. Watches run in kazoo's threads, and `print` would mix their words with the others.
@@ -50,10 +50,12 @@ class Service(asab.Application):
         await execute(client.ChildrenWatch, container.Path, lambda names: say("children:", sorted(names)))
         await execute(client.DataWatch, container.Path + "/settings", lambda data, stat: say("data:", data))
 
+asyncio.set_event_loop(asyncio.new_event_loop())
 Service().run()
 """
 SETTINGS_PROGRAM = """
-import json, os, sys, asab, asab.zookeeper
+import asyncio, json, os, sys, asab, asab.zookeeper
+asyncio.set_event_loop(asyncio.new_event_loop())
 app = asab.Application(args=[])
 app.add_module(asab.zookeeper.Module)
 service = app.get_service("asab.ZooKeeperService")

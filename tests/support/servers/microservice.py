@@ -7,6 +7,7 @@ It runs in its own process, because asab allows only one application per process
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from typing import Any
 
@@ -36,6 +37,7 @@ class ParserApp(asab.Application):  # type: ignore[misc]  # asab has no types
 
 def main(servers: str, port: str, path: str = "/asab") -> None:
     """Run the microservice until it's stopped."""
+    asyncio.set_event_loop(asyncio.new_event_loop())
     asab.Config.add_defaults(
         {
             "web": {"listen": f"127.0.0.1 {port}"},

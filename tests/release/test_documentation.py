@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 import sqlite3
+from contextlib import closing
 from importlib import import_module
 from pathlib import Path
 
@@ -80,7 +81,7 @@ def test_pages_that_code_and_configuration_name_exist() -> None:
 async def test_the_pictures_have_a_history(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/zkdash.sqlite"
     await make_history(url, {"hbase": {"zk1:2181": Measurement("leader", metrics={}, growth={})}})
-    with sqlite3.connect(tmp_path / "zkdash.sqlite") as database:
+    with closing(sqlite3.connect(tmp_path / "zkdash.sqlite")) as database:
         recorded = {name for (name,) in database.execute("SELECT DISTINCT cluster FROM events")}
     assert recorded == {*LABELS}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import threading
 from typing import Any
 
 import pytest
@@ -117,11 +118,14 @@ async def test_waiters_receive_a_list_that_became_outdated(monkeypatch: pytest.M
 @pytest.mark.parametrize("begun", [False, True])
 async def test_sorting_stops_with_zkdash(monkeypatch: pytest.MonkeyPatch, begun: bool) -> None:
     monkeypatch.setattr(sorting, "SORT_DELAY_S", 60)
+    has_stopped = threading.Event()
+    monkeypatch.setattr(sorting, "sort_in_steps", lambda names: has_stopped.wait(10) and sorted(names))
     cluster, cache = Cluster(MAX_SORTED_IMMEDIATELY + 1), ListingCache()
     reader = ChildrenReader(cache)
     await reader.page(cluster, "/a")
     waiting = [asyncio.create_task(reader.read_names(cluster, "/a"))] if begun else []
     await asyncio.sleep(0)
     await reader.stop()
+    has_stopped.set()
     await asyncio.gather(*waiting, return_exceptions=True)
     assert (asyncio.all_tasks(), len(cache)) == ({asyncio.current_task()}, 0)

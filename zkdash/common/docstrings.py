@@ -14,7 +14,7 @@ def read_docstring(described: type | ModuleType) -> str:
     are_docstrings_kept = sys.flags.optimize < 2  # python -OO drops them
     if are_docstrings_kept:
         return inspect.cleandoc(described.__doc__ or "")
-    source = ast.parse(textwrap.dedent(inspect.getsource(described)))
+    source = ast.parse(textwrap.dedent(inspect.getsource(described)), optimize=0)
     definition = source if isinstance(described, ModuleType) else source.body[0]
     if not isinstance(definition, ast.Module | ast.ClassDef):
         return ""

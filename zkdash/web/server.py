@@ -196,13 +196,13 @@ def explain_listen_error(error: OSError, port: int) -> str:
             if port in LIKELY_OWNERS:
                 return f"the address is already in use, probably by {LIKELY_OWNERS[port]}"
             return "the address is already in use"
-        case errno.EADDRNOTAVAIL:
+        case errno.EADDRNOTAVAIL | None:  # asyncio skips such addresses, and has no number if none is left
             return "this machine doesn't have that address"
         case errno.EACCES:
             return "this user isn't allowed to listen there"
     if isinstance(error, socket.gaierror):
         return "host name not found"
-    return os.strerror(error.errno).lower() if error.errno else str(error)
+    return os.strerror(error.errno).lower()
 
 
 async def listen(

@@ -19,7 +19,7 @@ from sqlalchemy import (
     select,
     true,
     tuple_,
-    union,
+    union_all,
     update,
 )
 from sqlalchemy.sql import ColumnElement
@@ -141,7 +141,9 @@ async def find_active_conditions(connection: Connection) -> list[Row]:
 
 async def find_clusters_in_trouble(connection: Connection) -> set[str]:
     """Return the clusters with a true condition or an open incident."""
-    query = union(select(conditions.c.cluster).where(conditions.c.present), select(incidents.c.cluster).where(IS_OPEN))
+    query = union_all(
+        select(conditions.c.cluster).where(conditions.c.present), select(incidents.c.cluster).where(IS_OPEN)
+    )
     return set(await connection.scalars(query))
 
 
@@ -457,7 +459,7 @@ async def rename_route(connection: Connection, old_name: str, new_name: str) -> 
 
 async def find_busy_routes(connection: Connection) -> set[str]:
     """Return the routes with open notifications, pending deliveries, or an open notice about the database."""
-    query = union(
+    query = union_all(
         select(notifications.c.route).where(IS_OPEN_NOTIFICATION),
         select(deliveries.c.route).where(IS_PENDING),
         select(deliveries.c.route).where(IS_OPEN_NOTICE),
@@ -496,7 +498,7 @@ async def find_ongoing_threads(
 async def find_threads_in_use(connection: Connection, route: str) -> set[str]:
     """Return the threads of a route that a later message will close."""
     is_notified = IS_OPEN_NOTIFICATION & (notifications.c.state == "told") & (notifications.c.route == route)
-    query = union(
+    query = union_all(
         select(notifications.c.thread).where(is_notified),
         select(episodes.c.former_thread).where(episodes.c.route == route),
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from sqlalchemy import Column, Select, Table, func, select, union
+from sqlalchemy import Column, Select, Table, func, select, union_all
 
 from zkdash.store import schema
 from zkdash.store.deliveries import IS_OPEN_NOTIFICATION, IS_PENDING
@@ -66,8 +66,8 @@ async def read_live_rows(connection: Connection, clusters: Collection[str], now:
     live_incidents = _select_live_incident_ids()
     live_deliveries = _select_live_delivery_ids(live_incidents)
     pending_escalations = select(deliveries.c.id).where(IS_PENDING, deliveries.c.kind == "escalation")
-    live_silences = union(*select_ids_not_ended(now), _select_newest_id(silences))
-    live_notifications = union(
+    live_silences = union_all(*select_ids_not_ended(now), _select_newest_id(silences))
+    live_notifications = union_all(
         select(notifications.c.id).where(notifications.c.incident_id.in_(live_incidents)),
         _select_newest_id(notifications),
     )
@@ -96,7 +96,7 @@ def _select_newest_id(table: Table) -> Select[Any]:
 
 def _select_live_incident_ids() -> Select[Any]:
     pending_ids = select(deliveries.c.id).where(IS_PENDING)
-    ids = union(
+    ids = union_all(
         select(incidents.c.id).where(IS_OPEN),
         select(notifications.c.incident_id).where(IS_OPEN_NOTIFICATION),
         select(delivery_incidents.c.incident_id).where(delivery_incidents.c.delivery_id.in_(pending_ids)),
@@ -116,14 +116,14 @@ def _select_live_delivery_ids(incident_ids: Select[Any]) -> Select[Any]:
         .subquery()
     )
     newest = select(deliveries.c.id).order_by(deliveries.c.number.desc()).limit(1).subquery()
-    ids = union(
+    ids = union_all(
         select(deliveries.c.id).where(IS_PENDING), select(ranked.c.id).where(ranked.c.age_rank == 1), select(newest)
     )
     return select(ids.cte("live_deliveries"))
 
 
 def _select_live_event_ids(incident_ids: Select[Any], clusters: Collection[str]) -> Select[Any]:
-    ids = union(
+    ids = union_all(
         select(incidents.c.opened_event_id).where(incidents.c.id.in_(incident_ids)),
         select(incidents.c.resolved_event_id).where(incidents.c.id.in_(incident_ids)),
         select(schema.conditions.c.event_id),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
-from sqlalchemy import Column, ColumnElement, Table, bindparam, delete, func, or_, select, union, update
+from sqlalchemy import Column, ColumnElement, Table, bindparam, delete, func, or_, select, union_all, update
 
 from zkdash.store import schema
 from zkdash.store.deliveries import IS_OPEN_NOTIFICATION
@@ -90,7 +90,7 @@ async def finish(connection: Connection, number: int, former_name: str) -> None:
 async def find_first_and_last_event(connection: Connection, cluster: str) -> list[Row]:
     """Return these two events in order; only one if it's the same, and none if the cluster has none."""
     ids = [select(end(events.c.id)).where(events.c.cluster == cluster).correlate(None) for end in (func.min, func.max)]
-    return await fetch(connection, select(events).where(events.c.id.in_(union(*ids))).order_by(events.c.id))
+    return await fetch(connection, select(events).where(events.c.id.in_(union_all(*ids))).order_by(events.c.id))
 
 
 async def find_highest(connection: Connection, column: Column[int]) -> int:
@@ -122,7 +122,7 @@ async def move_newest_events(connection: Connection, former_name: str, name: str
     """Move the events that the next ones are compared with, and that messages mention."""
     newest = select(events.c.id).where(events.c.cluster == former_name).order_by(events.c.id.desc())
     last_of_kinds = (events.c.kind == "state", events.c.to_state == "CONNECTED", events.c.cause == "starting")
-    ids = union(
+    ids = union_all(
         select(newest.limit(_NEWEST_EVENT_COUNT).subquery()),
         *(select_last_event_ids([former_name], is_of_kind, by_time=False) for is_of_kind in last_of_kinds),
     )

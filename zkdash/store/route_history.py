@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sqlalchemy import select, union, update
+from sqlalchemy import select, union_all, update
 
 from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_OPEN_NOTIFICATION, IS_PENDING
 from zkdash.store.incidents import IS_OPEN
@@ -32,8 +32,8 @@ async def _find_unfinished_incident_ids(connection: Connection, route: str) -> l
         & notifications.c.resolved_told_at.is_(None)
         & notifications.c.incident_id.in_(select(incidents.c.id).where(IS_OPEN))
     )
-    query = union(
+    query = union_all(
         select(notifications.c.incident_id).where(notifications.c.route == route, IS_OPEN_NOTIFICATION | may_resume),
         select(delivery_incidents.c.incident_id).join(deliveries).where(deliveries.c.route == route, IS_PENDING),
     )
-    return list(await connection.scalars(query))
+    return sorted(set(await connection.scalars(query)))

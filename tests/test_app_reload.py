@@ -110,6 +110,7 @@ async def test_contents_from_before_a_reload_are_not_applied_after_it() -> None:
     reload = Reloading()
     async with reload.app._reload_lock:
         waiting = asyncio.create_task(ZkDashApplication._use_named_files(reload.app, {}))
+        await asyncio.sleep(0)
         await reload(replace(CONFIG))
     await waiting
     reload.clusters.apply.assert_called_once()

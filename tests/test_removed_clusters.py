@@ -19,6 +19,7 @@ STORED = {
     "ClusterLog._homes",
     "ClusterLog._stays",
     "ClusterLog._removal_times",
+    "ClusterLog._last_moments",
     "NameRegistry.known",
 }
 """These hold what the database keeps about the past."""

@@ -110,12 +110,12 @@ def test_htmx_form_is_sent_once_and_again_after_its_response(site: ZkDashProcess
     page.goto(site.url(SILENCE_FORM))
     form = '<form method="post" hx-post="/alerts/silences" hx-target="#refusals" hx-swap="beforeend" hx-select="h1">'
     page.locator("main").evaluate(
-        "(main, html) => { main.innerHTML = html; htmx.process(main) }",
+        "(main, html) => { main.insertAdjacentHTML('afterbegin', html); htmx.process(main) }",
         f'{form}<button>Send</button></form><div id="refusals"></div>',
     )
     delay_responses(page)
     for count in (1, 2):
-        press_impatiently(page.get_by_role("button", name="Send"))
+        press_impatiently(page.get_by_role("button", name="Send", exact=True))
         expect(page.locator("#refusals h1")).to_have_count(count)
         assert len(posts) == count
 

@@ -491,7 +491,7 @@ def test_servers_that_use_tls_are_listened_to_with_a_client_certificate(tmp_path
         config += f"observer_tls = yes\nca = {certificate}\n"
         dash.configure(config)
         dash.sighup()
-        here.until_problem("requires a client certificate: check cert and key")
+        here.until_problem("a client certificate: check cert and key")  # Java's version decides how sure that is
         dash.configure(f"{config}cert = {certificate}\nkey = {key}\n")
         dash.sighup()
         here.until_recording()

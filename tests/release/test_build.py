@@ -102,7 +102,7 @@ def test_changed_lock_downloads_assets_again(
     put_assets(tree)
     if change == "the lock":
         path = tree / "package-lock.json"
-        path.write_text(path.read_text().replace("sha512-oF7J", "sha512-AAAA"))
+        path.write_text(path.read_text().replace("sha512-rt+y", "sha512-AAAA"))
     elif change == "the list":
         path = tree / "pyproject.toml"
         path.write_text(path.read_text().replace('"dist/htmx.min.js"', '"dist/htmx.js"'))
@@ -147,8 +147,8 @@ def test_wrong_checksum_stops_the_build_with_one_line(tree: Path) -> None:
     packages = {key: lock[key] for key in ("", f"node_modules/{name}")}  # npm checks the others in the same way
     wanted = packages[""] = {"dependencies": {name: packages[f"node_modules/{name}"]["version"]}}
     text = json.dumps({"lockfileVersion": 3, "packages": packages})
-    assert "sha512-oF7J" in text
-    (tree / "package-lock.json").write_text(text.replace("sha512-oF7J", "sha512-AAAA"))
+    assert "sha512-rt+y" in text
+    (tree / "package-lock.json").write_text(text.replace("sha512-rt+y", "sha512-AAAA"))
     (tree / "package.json").write_text(json.dumps(wanted))
     done = build(tree, "wheel", tree / "dist")
     assert done.returncode == 1

@@ -18,7 +18,8 @@ class Checkout:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._log = folder / "log"
-        shutil.copy(ROOT / "Makefile", folder)
+        for name in ("Makefile", ".python-version"):
+            shutil.copy(ROOT / name, folder)
         (folder / "static/vendor").mkdir(parents=True)
         for name in ("constraints.txt", "pyproject.toml", "hatch_build.py", "package.json", "package-lock.json"):
             (folder / name).touch()
@@ -41,10 +42,10 @@ class Checkout:
         lines = shlex.quote("\n".join(settings))
         self.write_program(".venv/bin/python", script=f'[ "$3" != config ] || echo {lines}')
 
-    def make(self, target: str, *, uv: str | None = "") -> list[str]:
+    def make(self, target: str, *, uv: str | None = "", python: str = "python3") -> list[str]:
         """Run make, and return who installed what. With `uv=None`, the machine has no uv. Raises CalledProcessError."""
         self._log.write_text("")
-        command = ["make", target, "PYTHON=python3"]
+        command = ["make", target, f"PYTHON={python}"]
         if uv is not None:
             command.append(f"UV={uv}")
         subprocess.run(
@@ -137,3 +138,14 @@ def test_failed_installation_stops_the_demo_and_is_tried_again(checkout: Checkou
 
     checkout.write_program(".venv/bin/python")
     assert checkout.make("demo") == ["python ."]
+
+
+def test_another_python_installs_uv_which_fetches_the_right_one(checkout: Checkout, tmp_path: Path) -> None:
+    (tmp_path / ".venv/bin/python").rename(tmp_path / "fetched")
+    checkout.write_program("bin/python3", script="case $2 in *sys.version*) exit 1 ;; esac")
+    checkout.write_program(".tools/uv/bin/pip")
+    checkout.write_program(".tools/uv/bin/uv", script='[ "$1" != venv ] || cp fetched .venv/bin/python')
+    (tmp_path / ".python-version").write_text("3.99\n")
+
+    assert checkout.make("demo", uv=None, python="") == ["pip uv", "uv ."]
+    assert "uv venv --seed --python 3.99 .venv" in (tmp_path / "log").read_text()

@@ -21,6 +21,9 @@ from zkdash.features.files.tree import Tree
 
 pytestmark = pytest.mark.zookeeper
 
+DEBIAN_JNI = ":".join(map(str, Path("/usr/lib").glob("*/jni")))
+"""Debian's jar of Snappy has its library there, where only Debian's own Java looks."""
+
 
 def open_archive(folder: Path) -> Archive:
     return Archive(find_server_files(folder))
@@ -44,7 +47,7 @@ def test_each_moment_is_what_a_client_read(recording: Recording) -> None:
     ("properties", "suffix"),
     [
         ({"zookeeper.snapshot.compression.method": "gz", "file.encoding": "US-ASCII"}, ".gz"),
-        ({"zookeeper.snapshot.compression.method": "snappy"}, ".snappy"),
+        ({"zookeeper.snapshot.compression.method": "snappy", "java.library.path": DEBIAN_JNI}, ".snappy"),
     ],
 )
 def test_compressed_snapshots_and_digests_in_ascii(tmp_path: Path, properties: dict[str, str], suffix: str) -> None:

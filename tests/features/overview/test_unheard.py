@@ -87,7 +87,7 @@ async def test_pages_name_the_clusters_that_notify_nobody(site: Site) -> None:
     for path in ("/alerts/receivers", "/alerts/routes/pager"):
         assert "No clusters" in await site.text(path)
 
-    change_routes(site, pager("*", on=frozenset({"WARNING"})))
+    change_routes(site, pager("*", on=frozenset({"server-down"})))
     assert "No receiver gets their LOST alerts." in await site.text("/")
     change_routes(site)
     assert "No receivers configured." in await site.text("/")

@@ -105,6 +105,7 @@ def _find_duplicates(route: Route, messages: list[Message]) -> Iterator[Finding]
         for alert in message.alerts:
             says = (message.data["kind"], alert["firing"], alert["severity"], len(alert["clusters"]))
             says += (alert["event_id"],)  # each relapse has its own for a hook
+            says += (alert["headline"].endswith("(no members left)"),)
             last_says, last_at = last_by_id.get(alert["id"], (None, 0))
             may_have_risen = alert["impact"] != "unavailable" and message.at > last_at + _RISE_S
             is_duplicate &= says == last_says and not may_have_risen
@@ -162,12 +163,14 @@ def _was_over_before_it_was_accepted(alert: dict, at: float, outcome: Outcome, t
 
 
 def _has_run_for_outage(route: Route, alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:
+    turn = find_turn(route, at, outcome, truth)
+
     def has_run(cluster: ClusterTruth) -> bool:
         outage = cluster.unreachable.find(at)
         return bool(outage) and any(
-            outage.start < message.at < at and message.data["kind"] == "firing" and not message.is_late
+            outage.start < message.at < min(turn, outage.end) and not message.is_late
             for message in outcome.messages[route.name]
-            if cluster in truth.list_clusters(message.alerts)
+            if message.data["kind"] == "firing" and cluster in truth.list_clusters(message.alerts)
         )
 
     return all(map(has_run, truth.list_clusters([alert])))

@@ -60,7 +60,7 @@ def judge_messages(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
         yield from _judge_ends_of_notices(route, messages, truth)
         yield from _judge_ids(route, messages, pending, truth)
         for channel in _list_channels(route, messages, outcome, truth):
-            yield from _judge_muting(channel, messages, truth)
+            yield from _judge_muting(channel, messages, outcome, truth)
             yield from _judge_each_word(channel, truth)
             yield from _judge_last_words(channel, pending, truth)
             yield from _count_words(channel, truth)
@@ -242,11 +242,14 @@ def _judge_ids(route: Route, messages: list[Message], pending: Spans, truth: Tru
 # To whom
 
 
-def _judge_muting(channel: Channel, messages: list[Message], truth: Truth) -> Iterator[Finding]:
+def _judge_muting(channel: Channel, messages: list[Message], outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     silences = channel.muted & channel.cluster.watched
     # What was queued before still arrives.
     quiet = Spans((truth.delay(channel.find_turn(start), 1), end - 0.1) for start, end in silences)
     for message in (each for each in messages if each.at in quiet and each.data["kind"] != "resolved"):
+        is_from_before = outcome.to_story_time(message.data["since"]) not in silences
+        if channel.route.is_hook and message.is_late and is_from_before:
+            continue  # its retry has waited for the end of the outage
         if any(alert.get("firing", True) for alert in _list_alerts(message, channel.cluster)):
             yield Finding("sent-while-muted", message.at, f'{channel} got "{message.data["title"]}"')
 

@@ -247,8 +247,7 @@ def _judge_muting(channel: Channel, messages: list[Message], outcome: Outcome, t
     # What was queued before still arrives.
     quiet = Spans((truth.delay(channel.find_turn(start), 1), end - 0.1) for start, end in silences)
     for message in (each for each in messages if each.at in quiet and each.data["kind"] != "resolved"):
-        is_from_before = outcome.to_story_time(message.data["since"]) not in silences
-        if channel.route.is_hook and message.is_late and is_from_before:
+        if channel.route.is_hook and message.is_late and outcome.to_story_time(message.data["since"]) not in silences:
             continue  # its retry has waited for the end of the outage
         if any(alert.get("firing", True) for alert in _list_alerts(message, channel.cluster)):
             yield Finding("sent-while-muted", message.at, f'{channel} got "{message.data["title"]}"')

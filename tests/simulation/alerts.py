@@ -166,12 +166,16 @@ def _has_run_for_outage(route: Route, alert: dict, at: float, outcome: Outcome, 
     turn = find_turn(route, at, outcome, truth)
 
     def has_run(cluster: ClusterTruth) -> bool:
-        outage = cluster.unreachable.find(at)
-        return bool(outage) and any(
-            outage.start < message.at < min(turn, outage.end) and not message.is_late
+        messages = [
+            message
             for message in outcome.messages[route.name]
-            if message.data["kind"] == "firing" and cluster in truth.list_clusters(message.alerts)
-        )
+            if message.at < turn and cluster in truth.list_clusters(message.alerts)
+        ]
+        alarms = [message for message in messages if message.data["kind"] == "firing" and not message.is_late]
+        if route.gets_recoveries and alarms and alarms[-1] is messages[-1]:
+            return True  # it's still open there, because zkdash hasn't reconnected between two outages
+        outage = cluster.unreachable.find(at)
+        return bool(outage) and any(outage.start < alarm.at < outage.end for alarm in alarms)
 
     return all(map(has_run, truth.list_clusters([alert])))
 

@@ -109,8 +109,7 @@ async def test_error_while_applying_a_named_file_is_shown_until_one_is_applied()
 async def test_contents_from_before_a_reload_are_not_applied_after_it() -> None:
     reload = Reloading()
     async with reload.app._reload_lock:
-        waiting = asyncio.create_task(ZkDashApplication._use_named_files(reload.app, {}))
-        await asyncio.sleep(0)
+        waiting = asyncio.create_task(ZkDashApplication._use_named_files(reload.app, {}), eager_start=True)
         await reload(replace(CONFIG))
     await waiting
     reload.clusters.apply.assert_called_once()

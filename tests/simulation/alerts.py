@@ -10,7 +10,7 @@ from tests.simulation.hooks import find_turn
 from tests.simulation.outcome import Finding, Message, Outcome
 from tests.simulation.routes import Route, list_routes
 from tests.simulation.spans import Spans
-from tests.simulation.truth import CLOSING_S, ELECTION_S, GROUP_INTERVAL_S, ClusterTruth, Truth
+from tests.simulation.truth import CLOSING_S, ELECTION_S, GROUP_INTERVAL_S, NOTICE_RECOVERY_S, ClusterTruth, Truth
 
 _LOSS_RULES = ("lost", "no-answer", "never-connected", "session-replaced")
 _OUTAGE_IMPACTS = ("unavailable", "no-writes")
@@ -172,9 +172,9 @@ def _has_run_for_outage(route: Route, alert: dict, at: float, outcome: Outcome, 
             if message.at < turn and cluster in truth.list_clusters(message.alerts)
         ]
         alarms = [message for message in messages if message.data["kind"] == "firing" and not message.is_late]
-        if route.gets_recoveries and alarms and alarms[-1] is messages[-1]:
-            return True  # it's still open there, because zkdash hasn't reconnected between two outages
-        outage = cluster.unreachable.find(at)
+        is_still_open = route.gets_recoveries and bool(alarms) and alarms[-1] is messages[-1]
+        # Two outages are one if zkdash had no time to reconnect between them.
+        outage = cluster.unreachable.widen(after=NOTICE_RECOVERY_S if is_still_open else 0).find(at)
         return bool(outage) and any(outage.start < alarm.at < outage.end for alarm in alarms)
 
     return all(map(has_run, truth.list_clusters([alert])))

@@ -21,6 +21,7 @@ _FACTS_BY_RULE = {
 }
 _SENDING_S = 10
 """Related alerts are collected for up to 5 s, and a chat's recovery waits as long."""
+_COLLECTING_S = 5
 _GROUP_WAIT_S = 30
 _LEFTOVER_S = 360
 _RISE_S = 30
@@ -138,6 +139,8 @@ def _is_due(alert: dict, route: Route, at: float, outcome: Outcome, truth: Truth
         return False
     if is_loss and route.is_hook and _has_run_for_outage(route, alert, at, outcome, truth):
         return False  # a hook gets an outage once, also if its flapping alert goes on as a new one
+    if is_loss and not route.is_hook and _was_muted_just_after_no_leader(route, alert, at, outcome, truth):
+        return False  # the route has the outage, and was still collecting further alerts
     if route.is_hook and not route.gets_recoveries and _was_over_before_it_was_accepted(alert, at, outcome, truth):
         return False  # the chat has it, so the hook isn't retried
     if not is_loss and _has_got_outage_without_chat(route, alert, at, outcome, truth):
@@ -150,6 +153,15 @@ def _is_due(alert: dict, route: Route, at: float, outcome: Outcome, truth: Truth
         cluster.path == route.path and not (cluster.muted | ~cluster.watched).within(opened_at, at)
         for cluster in truth.list_clusters([alert])
     )
+
+
+def _was_muted_just_after_no_leader(route: Route, alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:
+    for message in outcome.messages[route.name]:
+        collects_until = message.at + _COLLECTING_S
+        is_no_leader = any(each["rule"] == "no-leader" and each["firing"] for each in message.alerts)
+        if is_no_leader and message.at <= at < collects_until:
+            return all(cluster.muted.within(at, collects_until) for cluster in truth.list_clusters([alert]))
+    return False
 
 
 def _was_over_before_it_was_accepted(alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:

@@ -10,6 +10,7 @@ from tests.support.builders.messages import NOW, delivery, message
 from tests.support.builders.outages import outage, told
 from tests.support.fakes.webhook import receiver, status
 from tests.support.network.http_proxy import http_proxy
+from tests.support.servers.certificates import self_signed
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import send, service_urls
 from zkdash.alerts.notifiers.service_urls import advise_on_dead_end, find_own_format, recognise_pasted_url
@@ -104,6 +105,22 @@ def test_url_in_a_file_is_recognised_and_can_mention(tmp_path, load):
     (tmp_path / "url").write_text(f"https://chat.example.com{MATTERMOST_PATH}\n")
     route, warnings = load("url_file = url", "mention = @here")
     assert (route.type, route.mentions, warnings) == ("apprise", ("@here",), ())
+
+
+@pytest.mark.parametrize(
+    ("url", "notifier"),
+    [
+        (f"https://x.logic.azure.com/workflows/{ID}/triggers/manual/paths/invoke?sig={TOKEN}", "teams"),
+        (f"https://discord.com/api/webhooks/417429632418316298/{TOKEN}", "discord"),
+        (f"https://hooks.slack.com/services/T00000000/B00000000/{ID}", "apprise"),
+        ("https://hooks.example.com/zkdash", "webhook"),
+    ],
+)
+def test_own_certificate_authority_does_not_change_the_format(tmp_path, load, url, notifier):
+    certificate, _key = self_signed(tmp_path)
+    route, warnings = load(f"url = {url}", f"ca = {certificate}")
+    tls = route.settings.connection.tls or route.settings.tls
+    assert (route.type, bool(tls.ca), warnings) == (notifier, True, ())
 
 
 @pytest.mark.parametrize("line", ["type = webhook", "template = {{ text | tojson }}"])

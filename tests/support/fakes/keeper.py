@@ -152,6 +152,10 @@ class Keeper(Proxy):
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
 
+        # Closing just as a request arrives would reset the connection, so the client hangs up last.
+        writer.write_eof()
+        await reader.read()
+
     async def _pass_requests(
         self,
         reader: asyncio.StreamReader,

@@ -149,7 +149,7 @@ def test_clear_lines_get_no_warning(configured: Configured, lines: str) -> None:
         ("[alert:a]\nurl = http://h\nto = ops@example.com\n", "write url = mailtos://USER:PASSWORD@"),
         ("[rules]\nlost = off\n", "this rule can't be changed"),
         ("[rules]\nwatches = 10,000\n", "write numbers as 10000 or 1.5"),
-        ("broker.id=1\nlog.dirs=/data\n", "a line before the first [section]"),
+        ("broker.id=1\nlog.dirs=/data\n", "a line without a [section]"),
     ],
 )
 def test_one_error_names_the_cause(configured: Configured, text: str, advice: str) -> None:

@@ -358,6 +358,7 @@ MISTAKES = {
     "not UTF-8": (MIDDLE + b"label = caf\xe9\n", 6, []),
     "no closing bracket": (MIDDLE.replace(b"]", b""), 4, []),
     "no opening bracket": (MIDDLE.replace(b"[", b""), 4, []),
+    "header in a comment": (b"#" + MIDDLE, 5, []),
     "misspelt kind": (MIDDLE.replace(b"alert", b"alret"), 4, []),
     "repeated section": (MIDDLE + b"[zookeeper:prod]\nservers = zk9\n", 6, ["hook"]),
     "include": (MIDDLE + b"[general]\ninclude = other.conf\n", 6, ["hook"]),
@@ -381,6 +382,22 @@ def test_mistake_costs_only_its_section_names_its_line_and_outlasts_a_save(home,
     assert home.names == ["prod", "dev", *at_start, "last"]
     assert home.config.saved.may_lack_routes
     assert [each for each in middle.splitlines() if each not in home.file.read_bytes().splitlines()] == []
+
+
+@pytest.mark.parametrize(
+    ("text", "names", "has_fault"),
+    [
+        (MIDDLE + b"\n#[zookeeper:prod]\nlabel = Production\nservers = zk1\n", ["hook"], True),
+        (PROD + b"; [zookeeper:dev]\nservers = zk2\n", ["prod"], True),
+        (b"[zookeeper:prod]\n#[zookeeper:former]\nservers = zk1\n", ["prod"], False),
+        (MIDDLE + b"#[zookeeper:prod]\n#servers = zk1\non = LOST\n" + LAST, ["hook", "last"], False),
+    ],
+)
+def test_header_in_a_comment_takes_only_its_own_options_with_it(home, text, names, has_fault):
+    home.file.write_bytes(text)
+    config = home.start()
+    assert (home.names, bool(config.saved.faults)) == (names, has_fault)
+    assert all("label" not in settings for settings in config.saved.sections.values())
 
 
 def test_line_before_the_first_section_is_kept_once(home):

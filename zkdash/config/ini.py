@@ -34,6 +34,8 @@ from zkdash.config.text_files import file_text
 _SECTION = re.compile(r"\[\s*(?P<name>[^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
 _NAMED_HEADER = re.compile(r"\[(?:zookeeper|alert):[\w.-]+\]")
 _HEADER_WITHOUT_BRACKET = re.compile(r"(?:zookeeper|alert)[: ][\w.-]+\]?")
+_HEADER_IN_COMMENT = re.compile(r"[#;\s]+\[(?:zookeeper|alert):")
+_MAIN_OPTION = re.compile(r"\s*(?:servers|url)\s*[=:]", re.IGNORECASE)
 _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)
 _WORD = re.compile(r"[^\s,;]+")
@@ -285,7 +287,7 @@ def split_sections(text: str) -> list[SectionText]:
     whole = _FileParser(Document(), "")
     whole.parse(text)
     lines = text.split("\n")
-    starts = sorted({1, *whole.header_lines})
+    starts = sorted({1, *whole.header_lines, *_find_headers_in_comments(lines, set(whole.header_lines))})
 
     parts = []
     first_line_by_section: dict[str, int] = {}
@@ -298,6 +300,26 @@ def split_sections(text: str) -> list[SectionText]:
         if part.section or part.errors:  # and not only the comments before the first section
             parts.append(part)
     return parts
+
+
+def _find_headers_in_comments(lines: list[str], header_lines: set[int]) -> Iterator[int]:
+    """Yield the lines of headers that were commented out without their options.
+
+    That is certain if both sides have `servers` or `url`, because each cluster and receiver has exactly one of them.
+    """
+    has_main_option = False
+    comment_line = None
+    for number, line in enumerate(lines, 1):
+        if number in header_lines:
+            has_main_option = False
+            comment_line = None
+        elif has_main_option and _HEADER_IN_COMMENT.match(line):
+            comment_line = number
+        elif _MAIN_OPTION.match(line):
+            if comment_line is not None:
+                yield comment_line
+            has_main_option = True
+            comment_line = None
 
 
 def _parse_section_text(text: str, first_line: int) -> SectionText:
@@ -569,7 +591,7 @@ class _FileParser:
 def _advise_on_line_without_section(text: str) -> str:
     if _HEADER_WITHOUT_BRACKET.fullmatch(text):
         return "a section's name needs both brackets, such as [zookeeper:prod]"
-    return "a line before the first [section]: write one above it, such as [zookeeper:prod]"
+    return "a line without a [section]: write one above it, such as [zookeeper:prod]"
 
 
 def _continues_value(value_lines: list[str], line: str, *, is_indented: bool) -> bool:

@@ -64,6 +64,36 @@ def test_ensemble_flaps_whichever_path_is_lost_first() -> None:
     assert kinds == ["firing", "resolved"] * 2 + ["firing", "flapping"]
 
 
+def flap_kafka_alone():
+    past = story()
+    for at in range(0, 200, 50):
+        past.at(at).suspend("kafka").lose("kafka").at(at + 20).regain("kafka")
+    return past.at(200)
+
+
+def list_open_losses(past):
+    losses = [each for each in past.past.tracker.open_incidents.values() if each.rule == "lost"]
+    return [(list(TOGETHER.affected_clusters(each)), each.is_flapping) for each in losses]
+
+
+@pytest.mark.parametrize("order", [PATHS, PATHS[::-1]])
+def test_lost_ensemble_replaces_the_alert_that_was_flapping_for_one_path(order):
+    past = flap_kafka_alone()
+    sent_before = len(past.kinds)
+    for at in (200, 250):
+        past.at(at).suspend(*PATHS).lose(*order).at(at + 20)
+        assert list_open_losses(past) == [(PATHS, False)]
+        past.regain(*PATHS)
+
+    assert [kind for _, kind in past.at(1200).kinds[sent_before:]] == ["firing", "resolved"] * 2
+    assert list_open_losses(past) == []
+
+
+def test_path_goes_on_flapping_while_another_one_is_connected():
+    past = flap_kafka_alone().suspend("kafka").lose("kafka").at(220)
+    assert list_open_losses(past) == [(["kafka"], True)]
+
+
 def test_single_lost_path_has_its_own_incident() -> None:
     past = story().suspend("kafka").lose("kafka")
     assert [TOGETHER.describe_affected(one) for one in past.past.incidents.values()] == ["kafka"]

@@ -125,9 +125,38 @@ async def test_a_listed_address_that_leads_to_another_ensemble_is_never_used(mem
             assert await others_known(container, probing, 1) == {other.address}
             assert await may_move(container, other)
             assert not await may_move(container, stranger)
+            assert await container.read_at(Address("127.0.0.1", stranger.client_port, "127.0.0.1"), "/") is None
             await probing.verdict(lambda verdict: verdict.foreign == (stranger.address,))
             await asyncio.to_thread(configured.kill)  # which leaves no quorum
             await until(lambda: container.status.state is State.LOST, patience_s())
             await asyncio.to_thread(configured.start)
             await until(container.is_connected, patience_s())
             assert stranger.address not in {address.server for address in container.connection.addresses}
+
+
+def list_members_in_zoo_cfg(ensemble: Ensemble) -> None:
+    """With their client ports, but without `reconfig`."""
+    lines = dict(f"{server.own_line};{server.address}".split("=") for server in ensemble.servers)
+    for server in ensemble.servers:
+        server.config = lines
+
+
+async def test_new_member_is_found_though_the_leader_lists_the_one_that_it_replaced(tmp_path: Path) -> None:
+    ensemble = Ensemble(3, tmp_path, whitelist="srvr")
+    list_members_in_zoo_cfg(ensemble)
+    with ensemble:
+        replaced, *others = ensemble.servers
+        old_address = replaced.address
+        await asyncio.to_thread(ensemble.kill)
+        replaced.choose_ports()
+        list_members_in_zoo_cfg(ensemble)
+        for server in others:
+            await asyncio.to_thread(server.launch)
+        leader = await asyncio.to_thread(ensemble.leader)
+        await asyncio.to_thread(replaced.start)
+
+        async with temporary_container(only(leader), patience_s()) as container, watched(container) as probing:
+            assert old_address.encode() in (await container.data("/zookeeper/config"))[0]
+            await probing.verdict(
+                lambda verdict: verdict.health is Health.HEALTHY and replaced.address in verdict.followers
+            )

@@ -28,8 +28,9 @@ from zkdash.ensemble.identity import (
     may_be_from_different_servers,
     to_endpoint,
 )
+from zkdash.ensemble.member_list import MemberList
 from zkdash.ensemble.probe import is_silent
-from zkdash.ensemble.samples import MemberType, Sample, Server
+from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 from zkdash.zookeeper.addresses import Address, normalize_host, server_name
 from zkdash.zookeeper.admin import CommandTarget
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -40,7 +41,6 @@ from zkdash.zookeeper.members import (
     build_command_targets,
     is_local_only,
     parse_dynamic_config,
-    read_dynamic_config,
     resolve_member,
     resolve_servers,
     uses_majority_quorum,
@@ -125,6 +125,7 @@ class ServerSearch:
         self.has_asked_for_members = False
         self._client = client
         self._searched_at = 0.0
+        self._member_list = MemberList()
         self._dynamic_config = b""
         self._last_member_list = b""
         self._last_knowledge = ServerKnowledge()
@@ -148,6 +149,9 @@ class ServerSearch:
         now = time.monotonic()
         silent_servers = [name for name, sample in samples.items() if is_silent(sample)]
         self._silent_since_by_server = {name: self._silent_since_by_server.get(name, now) for name in silent_servers}
+
+        if _list_serving_roles(samples) != _list_serving_roles(previous_samples):
+            self._member_list.note_server_change()
 
         identities = self._last_knowledge.identities
         for name, sample in samples.items():
@@ -183,14 +187,20 @@ class ServerSearch:
         return now - self._searched_at > interval_s
 
     async def search_if_needed(
-        self, cluster: ClusterContainer, member_list_from_admin_servers: bytes, knowledge: ServerKnowledge
+        self,
+        cluster: ClusterContainer,
+        *,
+        follower: Address | None,
+        member_list_from_admin_servers: bytes,
+        knowledge: ServerKnowledge,
     ) -> DiscoveredServers | None:
         """Return the current servers, or None if no new search is needed. Raises nothing.
 
+        `follower` is asked for the members instead of the server of zkdash's session.
         `member_list_from_admin_servers` is used until the ensemble's own has been read.
         """
         self.has_asked_for_members |= cluster.is_connected()
-        dynamic_config = await read_dynamic_config(cluster)
+        dynamic_config = await self._member_list.read(cluster, follower)
         if dynamic_config is not None:
             self._dynamic_config = dynamic_config
         member_list = self._dynamic_config or member_list_from_admin_servers
@@ -258,6 +268,10 @@ class ServerSearch:
         for endpoints in self.discovered.outsider_endpoints.values():
             gone_endpoints.update(endpoints)
         return gone_endpoints
+
+
+def _list_serving_roles(samples: Mapping[str, Sample]) -> dict[str, ServerRole]:
+    return {name: sample.role for name, sample in samples.items() if sample.ok}
 
 
 async def discover_servers(

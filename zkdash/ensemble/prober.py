@@ -142,9 +142,9 @@ class EnsembleProber:
         self._leader_sample_by_balancer: dict[str, Sample] = {}
         """For each load balancer, the last full sample that came from the leader."""
         self._answered_at_by_server: dict[str, int] = {}
+        """When (UTC ms) each server last answered, or none did. Without servers that have never answered."""
         self.earlier_servers: Collection[str] = ()
         """The servers that were seen serving before zkdash started."""
-        """The time (UTC ms) of each server's last answer, without servers that have never answered."""
         self._last_role_by_server: dict[str, ServerRole] = {}
         """The role that each server had when it last served."""
         self._server_that_answered_read: str | None = None
@@ -325,7 +325,10 @@ class EnsembleProber:
             foreign_servers=self._foreign_servers.evidence_by_server.keys(),
         )
         discovered = await self._server_search.search_if_needed(
-            self._connected_cluster, self._merge_voter_lists(), knowledge
+            self._connected_cluster,
+            follower=self._choose_follower_if_session_is_on_leader(),
+            member_list_from_admin_servers=self._merge_voter_lists(),
+            knowledge=knowledge,
         )
         if self.status.has_asked_for_members != self._server_search.has_asked_for_members:
             self.status = replace(self.status, has_asked_for_members=self._server_search.has_asked_for_members)
@@ -347,6 +350,13 @@ class EnsembleProber:
         failed_names = {name for name, sample in self.status.samples.items() if not sample.ok}  # rounds show them, too
         self._update_visible_servers(hidden_names=discovered.possible_duplicates - failed_names)
         self._keep_sessions_off_non_members()
+
+    def _choose_follower_if_session_is_on_leader(self) -> Address | None:
+        verdict = self.status.verdict
+        if not any(probe.server.name == verdict.leader and self._find_session_with(probe) for probe in self._probes):
+            return None
+        targets = (probe.target for probe in self._probes if probe.server.name in verdict.followers)
+        return next((Address(target.host, target.port, target.ip) for target in targets), None)
 
     def _reuse_or_create_probe(self, server: Server, discovered: DiscoveredServers) -> Probe:
         targets = discovered.targets.get(server.name, ())

@@ -437,6 +437,14 @@ class ClusterContainer(ZooKeeperContainer):
             return None
         return await CheckSession(self.ZooKeeper.Client, COMMIT_SESSION_TIMEOUT_S).can_move(current_address, address)
 
+    async def read_at(self, address: Address, server_path: str) -> bytes | None:
+        """Return a znode's value as another member serves it, or None. It's read with a temporary session."""
+        current_address = self.connection.address
+        if current_address is None or not self.is_connected():
+            return None
+        session = CheckSession(self.ZooKeeper.Client, COMMIT_SESSION_TIMEOUT_S)
+        return await session.read_after_move(server_path, current_address, address)
+
     # Reading (paths are relative to the cluster's configured path)
 
     async def data(self, path: str) -> tuple[bytes | None, ZnodeStat]:

@@ -23,11 +23,11 @@ import struct
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from kazoo.exceptions import AuthFailedError, SessionExpiredError
 from kazoo.protocol.connection import PING_XID
-from kazoo.protocol.serialization import CloseInstance, PingInstance, ReplyHeader, Sync
+from kazoo.protocol.serialization import CloseInstance, GetData, PingInstance, ReplyHeader, Sync
 
 from zkdash.common.clock import now_ms, wait_for_tick
 from zkdash.common.log import get_logger
@@ -70,6 +70,13 @@ AVOID_FROZEN_SERVER_S = 30.0
 STUCK_CHECK_INTERVAL_S = 3.0
 """The interval between checks while writes are stuck."""
 NO_TRANSACTION_REASON = "the servers open sessions without a transaction (localSessionsEnabled)"
+
+
+class _Reply(NamedTuple):
+    xid: int
+    zxid: int
+    error: int
+    body: bytes
 
 
 class WriteChecks:
@@ -400,11 +407,7 @@ class CheckSession:
         """
         try:
             async with asyncio.timeout(MOVE_TEST_TIMEOUT_S):
-                await self._shake_hands(from_address, new_session=True)
-                opened_id = self._session_id
-                self.hang_up()
-                await self._shake_hands(to_address, new_session=False)
-                return self._session_id == opened_id
+                return await self._move(from_address, to_address)
         except SessionExpiredError:
             return False
         except ConnectFailed, AuthFailedError, TimeoutError:
@@ -412,13 +415,35 @@ class CheckSession:
         finally:
             self.close_without_waiting()
 
+    async def read_after_move(self, path: str, from_address: Address, to_address: Address) -> bytes | None:
+        """Return a znode's value on another server of the same ensemble; None if it isn't one, or can't be read."""
+        try:
+            async with asyncio.timeout(MOVE_TEST_TIMEOUT_S):
+                if not await self._move(from_address, to_address):
+                    return None
+                (reply,) = await self._send_requests(GetData(path, watcher=None))
+                value: bytes | None = GetData.deserialize(reply.body, 0)[0]
+                return value
+        except SessionExpiredError, ConnectFailed, AuthFailedError, TimeoutError, struct.error:
+            return None
+        finally:
+            self.close_without_waiting()
+
+    async def _move(self, from_address: Address, to_address: Address) -> bool:
+        """Open a session, and continue it on another server. Return whether it's still the same session."""
+        await self._shake_hands(from_address, new_session=True)
+        opened_id = self._session_id
+        self.hang_up()
+        await self._shake_hands(to_address, new_session=False)
+        return self._session_id == opened_id
+
     def _on_connection_accepted(self) -> Frames:
         self.has_reached_server = True
         self._frames = Frames(lambda: None)
         return self._frames
 
-    async def _send_requests(self, *requests: Any) -> list[ReplyHeader]:
-        """Send requests together, and return the headers of their replies."""
+    async def _send_requests(self, *requests: Any) -> list[_Reply]:
+        """Send requests together, and return their replies."""
         if self._frames is None:
             raise ConnectFailed("no connection")
 
@@ -432,24 +457,29 @@ class CheckSession:
         self._has_sent_close = CloseInstance in requests
 
         try:
-            headers = [ReplyHeader.deserialize(await self._frames.read(), 0)[0] for _ in requests]
+            replies = [_parse_reply(await self._frames.read()) for _ in requests]
         except EOFError:
             raise ConnectFailed("closed the connection") from None
         except OSError as error:
             raise ConnectFailed(describe_network_error(error)) from None
         except (struct.error, ValueError) as error:
-            headers = []
+            replies = []
             reason = str(error)
         else:
-            reason = ", ".join(f"error {header.err}" for header in headers if header.err)
+            reason = ", ".join(f"error {reply.error}" for reply in replies if reply.error)
 
-        if any(header.err in NOT_SERVING_ERRORS for header in headers):
+        if any(reply.error in NOT_SERVING_ERRORS for reply in replies):
             self.close_without_waiting()
             raise ConnectFailed("stopped serving requests")
-        if reason or [header.xid for header in headers] != xids:
+        if reason or [reply.xid for reply in replies] != xids:
             self.close_without_waiting()
             raise ConnectFailed(f"sent an invalid reply ({reason or 'to another request'})")
-        return headers
+        return replies
+
+
+def _parse_reply(frame: bytes) -> _Reply:
+    header, offset = ReplyHeader.deserialize(frame, 0)
+    return _Reply(xid=header.xid, zxid=header.zxid, error=header.err, body=frame[offset:])
 
 
 def _make_switched_off_status(option: str) -> CheckStatus:

@@ -51,6 +51,9 @@ class Container:
     async def can_move_to(self, address: Address) -> None:
         """Return None: there is no session that could move."""
 
+    async def read_at(self, address: Address, server_path: str) -> None:
+        """Return None, for the same reason."""
+
     @property
     def address(self) -> Address | None:
         """The server that the session is connected to."""

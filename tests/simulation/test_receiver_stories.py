@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.simulation.player import play_and_judge
+from tests.simulation.player import play, play_and_judge
 from tests.simulation.stories import write
 
 OUTAGE = ("kill 1", 20, "start 1", 20)
@@ -40,6 +40,12 @@ def test_recovery_names_a_server_that_is_still_frozen():
 def test_recovery_names_a_server_that_was_frozen_when_zkdash_started():
     outcome = play_and_judge(write("freeze 1 2", 25, "restart 2", 21, "start 2", 15))
     assert "127.0.0.11:2181 isn't responding" in outcome.chat[-1].data["text"]
+
+
+@pytest.mark.parametrize("restart", [(), ("restart 2", 15)])
+def test_followers_of_a_frozen_majority_prove_no_quorum_when_a_cut_ends(restart):
+    outcome = play(write("cut refuse", 20, *restart, "mend", "freeze 1 3 5", 20, voters=5))
+    assert {message.data["kind"] for message in outcome.messages["everything"]} == {"firing"}
 
 
 def test_failing_discovery_runs_no_script():

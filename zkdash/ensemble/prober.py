@@ -426,6 +426,9 @@ class EnsembleProber:
             if probe.server.balanced:
                 samples[name] = await self._sample_load_balancer(probe, samples[name])
             self._note_whether_answered(probe, samples[name])
+        if all(map(is_silent, samples.values())):
+            # zkdash may be cut off. A server that stays silent afterwards may only just have failed.
+            self._answered_at_by_server = dict.fromkeys(self._answered_at_by_server, now_ms())
         self._last_role_by_server |= {name: sample.role for name, sample in samples.items() if sample.ok}
         self._server_search.note_signs_of_change(
             self.status.samples, samples, {probe.server.name: probe.target for probe in probes}

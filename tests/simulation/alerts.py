@@ -165,13 +165,19 @@ def _was_muted_just_after_no_leader(route: Route, alert: dict, at: float, outcom
 
 
 def _was_over_before_it_was_accepted(alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:
-    began_at = outcome.to_story_time(alert["opened_at"])
+    """The alert's first outage decides, because a hook without recoveries gets no relapses."""
+    in_chat = [(message.at, each) for message in outcome.chat for each in message.alerts if each["id"] == alert["id"]]
+    if not in_chat:
+        return False
+    first_at, first = in_chat[0]
+    at = min(at, first_at)
+    began_at = outcome.to_story_time(first["opened_at"])
     was_refused = bool(truth.facts["refusing"].within(began_at, at))
     deadline = truth.delay(at, _SENDING_S)
     has_ended = any(
         ~each.unreachable & Spans([(began_at + ELECTION_S, deadline)]) for each in truth.list_clusters([alert])
     )
-    return was_refused and has_ended and alert["id"] in _find_first_times(outcome.chat)
+    return was_refused and has_ended
 
 
 def _has_run_for_outage(route: Route, alert: dict, at: float, outcome: Outcome, truth: Truth) -> bool:

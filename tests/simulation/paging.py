@@ -246,8 +246,8 @@ def _is_retry_after_closing(page: Page, level: Level, truth: Truth) -> bool:
     earlier = [
         other for other in level.pages if other.key == page.key and other.closed_at <= page.at and other.at < page.at
     ]
-    was_refused = any(truth.facts["refusing"].within(other.at, other.closed_at) for other in earlier)
-    return was_refused and page.at in truth.undeliverable
+    retrying = truth.undeliverable.find(page.at)
+    return bool(retrying) and any(truth.facts["refusing"].within(retrying.start, other.closed_at) for other in earlier)
 
 
 def _explains(spell: Span, page: Page, level: Level, truth: Truth) -> bool:

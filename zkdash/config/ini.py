@@ -34,7 +34,7 @@ from zkdash.config.text_files import file_text
 _SECTION = re.compile(r"\[\s*(?P<name>[^\]]+?)\s*(?:\]\s*(?:[#;].*)?|$)")
 _NAMED_HEADER = re.compile(r"\[(?:zookeeper|alert):[\w.-]+\]")
 _HEADER_WITHOUT_BRACKET = re.compile(r"(?:zookeeper|alert)[: ][\w.-]+\]?")
-_HEADER_IN_COMMENT = re.compile(r"[#;\s]+\[(?:zookeeper|alert):")
+_HEADER_IN_COMMENT = re.compile(r"\s*[#;][#;\s]*\[(?:zookeeper|alert):")
 _MAIN_OPTION = re.compile(r"\s*(?:servers|url)\s*[=:]", re.IGNORECASE)
 _OPTION = re.compile(r"(?P<key>[^=:]+?)\s*[=:]\s*(?P<value>.*)")
 _VARIABLE = re.compile(r"\$(?:(?P<dollar>\$)|(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[^}]*)\}?)", re.ASCII)

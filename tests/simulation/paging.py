@@ -407,7 +407,7 @@ def _judge_other_receivers(page: Page, outcome: Outcome, truth: Truth) -> Iterat
         yield Finding("missed-at-alertmanager", page.at, f"Alertmanager notified nobody of {page}")
 
     news = [message for message in outcome.chat if message.data["kind"] != "resolved"]
-    if not any(page.at - _LASTING_S - 30 < message.at < page.at + 6 for message in news):
+    if not any(page.at - max(_LASTING_S, sooner_s) - 30 < message.at < page.at + 6 for message in news):
         yield Finding("missed-in-chat", page.at, f"the chat got no message for {page}")
 
 

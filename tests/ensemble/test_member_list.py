@@ -50,3 +50,15 @@ async def test_list_of_the_leader_counts_until_a_follower_can_be_read(cluster, m
     cluster.read_at.side_effect = [None, b"first"]
     members = MemberList()
     assert [await members.read(cluster, FOLLOWER) for _ in range(2)] == [b"own", second_result]
+
+
+async def test_failed_read_keeps_what_a_follower_said_unless_the_leader_has_a_new_list(cluster):
+    cluster.read_at.side_effect = [b"first", None, None]
+    members = MemberList()
+    await members.read(cluster, FOLLOWER)
+
+    members.note_server_change()
+    assert await members.read(cluster, FOLLOWER) == b"first"
+
+    cluster.told = lambda: b"after reconfig"
+    assert await members.read(cluster, FOLLOWER) == b"after reconfig"

@@ -34,11 +34,15 @@ class MemberList:
         if not own_list or follower is None:
             return own_list
 
-        if own_list != self._leader_list or time.monotonic() >= self._ask_again_at:
+        if own_list != self._leader_list:
             self._leader_list = own_list
+            self._follower_list = None
+            self.note_server_change()
+        if time.monotonic() >= self._ask_again_at:
             self._ask_again_at = math.inf
-            self._follower_list = await cluster.read_at(follower, CONFIG_PATH)
-            if not self._follower_list:
+            if follower_list := await cluster.read_at(follower, CONFIG_PATH):
+                self._follower_list = follower_list
+            else:
                 self._ask_again_at = time.monotonic() + RETRY_DELAY_S
         return self._follower_list or own_list
 

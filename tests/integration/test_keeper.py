@@ -111,7 +111,7 @@ async def test_reads_from_a_follower_keep_the_session_only_with_pings(keeper: Ke
     async with reading(keeper.address, signals=signals, session_timeout_s=timeout_s) as client:
         if not pings:
             client.connection._heartbeat.stop()
-        ends_at = time.monotonic() + (1.3 * timeout_s if pings else patience_s())
+        ends_at = time.monotonic() + 1.3 * timeout_s
         with contextlib.suppress(ConnectionLoss):
             while time.monotonic() < ends_at and len(signals) == 1:
                 await client.get_async("/")

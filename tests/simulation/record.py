@@ -100,7 +100,8 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
             continue
 
         has_failure = any(failures.within(span.start - _EDGE_S, span.end) for failures in truth.failures)
-        is_new = span.start < 60 or truth.down.within(span.start - 60, span.start)  # servers start with the story
+        is_brief_and_early = span.start < 60 and span.length < 10  # servers start with the story
+        is_new = is_brief_and_early or truth.down.within(span.start - 60, span.start)
         is_new_standalone = len(truth.failures) == 1 and is_new
         has_counters = not is_new_standalone and not truth.stopped.within(*span)  # a restart forgets them
         is_cut_again = any(

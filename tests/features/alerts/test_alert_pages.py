@@ -823,7 +823,7 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
             page = await site.text(path)
             assert "If this continues, oncall will be notified of “server down” at about" in page, path
             assert "Nobody: no matching route" not in page
-            assert "No receivers configured" not in page
+            assert "No receivers in use" not in page
         site.platform.alerts.current.set_pending_rules("a", "RuleService", ())
         await until(lambda: not site.platform.alerts.current.get("a").expected)
         site["a"].drop()

@@ -90,7 +90,7 @@ async def test_pages_name_the_clusters_that_notify_nobody(site: Site) -> None:
     change_routes(site, pager("*", on=frozenset({"server-down"})))
     assert "No receiver gets their LOST alerts." in await site.text("/")
     change_routes(site)
-    assert "No receivers configured." in await site.text("/")
+    assert "No receivers in use." in await site.text("/")
     change_routes(site, pager("*"))
     assert [await read_unheard(site, path) for path in PAGES] == [""] * 3
 

@@ -162,7 +162,7 @@ async def test_missing_event_is_404(shared_site: Site) -> None:
 
 
 async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
-    assert "No receivers configured" in await site.text("/alerts")
+    assert "No receivers in use" in await site.text("/alerts")
     site["a"].drop()
     site["a"].time_out()
     await site.recorded(6)

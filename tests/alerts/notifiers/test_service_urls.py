@@ -123,6 +123,17 @@ def test_own_certificate_authority_does_not_change_the_format(tmp_path, load, ur
     assert (route.type, bool(tls.ca), warnings) == (notifier, True, ())
 
 
+@pytest.mark.parametrize(("lines", "notifier"), [((), "teams"), (("headers = X-Key: a",), "webhook")])
+async def test_teams_gets_its_card_through_the_proxy_of_the_route(load, lines, notifier):
+    url = f"https://x.logic.azure.com/workflows/{ID}/triggers/manual/paths/invoke?sig={TOKEN}"
+    async with receiver() as there, http_proxy(there.port) as proxy:
+        route, _warnings = load(f"url = {url}", f"proxy = {proxy.url}", "timeout = 2s", *lines)
+        await send(delivery(message()), route, NOW)
+
+    assert (route.type, route.settings.list_first_hops()) == (notifier, [proxy.url])
+    assert proxy.asked == ["CONNECT x.logic.azure.com:443"]
+
+
 @pytest.mark.parametrize("line", ["type = webhook", "template = {{ text | tojson }}"])
 def test_route_that_chooses_its_format_is_a_webhook(load, line):
     route, warnings = load(f"url = {GOALERT}", line)

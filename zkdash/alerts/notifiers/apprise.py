@@ -44,7 +44,6 @@ from zkdash.alerts.notifiers.service_urls import PastedUrl
 from zkdash.alerts.notifiers.text import (
     PagerIncident,
 )
-from zkdash.common.proxies import find_proxy
 from zkdash.config import values
 from zkdash.config.alerts import DEFAULT_TYPE, NotifierType, find_notifier_type
 from zkdash.config.clusters import TlsConfig, read_ca_file
@@ -128,7 +127,7 @@ class AppriseSettings(AttemptSettings):
             return [self.connection.find_first_hop(self.url)]
         if "all" in getproxies_environment():
             return []  # Apprise follows all_proxy for some services only
-        return [find_proxy(url) or url for url in self.list_service_urls()]
+        return [self.connection.find_first_hop(url) for url in self.list_service_urls()]
 
     def list_service_urls(self) -> list[str]:
         """Return where messages go; nothing if that isn't certain. In many URLs of Apprise, the host is a token."""
@@ -200,7 +199,7 @@ class AppriseSettings(AttemptSettings):
     async def post(self, url: str, content: Mapping[str, Any], now: int, **headers: str) -> SendResult:
         """Post JSON to the service without Apprise. Errors contain what the service says."""
         tls = self.tls if parse_apprise_url(self.url).verify_certificate else TlsConfig(verify=False)
-        http = HttpOptions(timeout_s=self.timeout_s, tls=None if tls == TlsConfig() else tls)
+        http = replace(self.connection, timeout_s=self.timeout_s, tls=None if tls == TlsConfig() else tls)
         return await self._post_body(http, url, headers, json.dumps(content).encode(), now)
 
     async def _post_body(

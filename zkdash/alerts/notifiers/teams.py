@@ -11,7 +11,9 @@ from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import Message, SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier
 from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
+from zkdash.alerts.notifiers.http import CONNECTION, HttpOptions
 from zkdash.alerts.notifiers.text import cut, escape_markdown, extract_paragraphs, fit_paragraphs
+from zkdash.config.options import SectionReader
 
 _MAX_TITLE_LENGTH = 500
 _MAX_CARD_LENGTH = 27_000
@@ -85,6 +87,16 @@ def _build_text_block(text: str, spacing: str, **style: str) -> dict[str, Any]:
     return {"type": "TextBlock", "text": text, "wrap": True, "spacing": spacing, **style}
 
 
-KIND = define_apprise_notifier(
+def _read_settings(reader: SectionReader) -> Any:
+    settings: Any = _BASE_KIND.read(reader)
+    if settings is None or not reader.has(_PROXY.key):
+        return settings
+    proxy = SectionReader(reader.document, reader.section, (_PROXY,)).read(_PROXY.key)
+    return replace(settings, connection=HttpOptions(proxy=proxy))
+
+
+(_PROXY,) = (option for option in CONNECTION if option.key == "proxy")
+_BASE_KIND = define_apprise_notifier(
     "teams", "Microsoft Teams.", "https://HOST.logic.azure.com/workflows/…", TeamsSettings, "workflow*://*"
 )
+KIND = replace(_BASE_KIND, options=(*_BASE_KIND.options, _PROXY), read=_read_settings)

@@ -15,7 +15,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from kazoo.protocol.serialization import CloseInstance, PingInstance
 
-from tests.support.deadlines import patience_s
+from tests.support.deadlines import patience_s, slowness
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.jdwp import AGENT, Debugger
 from tests.support.servers.reading import reading
@@ -25,6 +25,7 @@ from tests.support.until import until
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import timeout_while
 from zkdash.zookeeper import write_checks
+from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.handshake import ConnectFailed
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
@@ -87,12 +88,16 @@ async def checked(hosts: str, *, sync_every_s: float = 0.5, commit_every_s: floa
             await checks.checks.stop()
 
 
-def sessions(server: ZooKeeperServer) -> int:
-    """Return the number of sessions of the ensemble, according to one of its servers."""
+def read_metric(server: ZooKeeperServer, name: str) -> int:
     told = dict(
         line.split("\t") for line in server.send_four_letter_word("mntr").splitlines() if line.startswith("zk_")
     )
-    return int(told["zk_global_sessions"])
+    return int(told[name])
+
+
+def sessions(server: ZooKeeperServer) -> int:
+    """Return the number of sessions of the ensemble, according to one of its servers."""
+    return read_metric(server, "zk_global_sessions")
 
 
 async def all_closed(leader: ZooKeeperServer, after: int) -> list[Transaction]:
@@ -120,6 +125,25 @@ async def test_both_checks_confirm_writes_and_close_their_sessions(debugged: Ens
     assert set(Counter(one.kind for one in done)) == {"createSession", "closeSession"}
     opened = Counter(one.session for one in done if one.kind == "createSession")
     assert opened == Counter(one.session for one in done if one.kind == "closeSession")
+
+
+@pytest.mark.parametrize("is_frozen", [True, False], ids=["fails", "succeeds"])
+async def test_session_that_is_moved_is_closed_once(debugged: Ensemble, monkeypatch, is_frozen) -> None:
+    monkeypatch.setattr(write_checks, "MOVE_TEST_TIMEOUT_S", 3 * slowness() if is_frozen else patience_s())
+    leader, follower = debugged.leader(), debugged.followers()[0]
+    addresses = [Address("127.0.0.1", server.client_port, "127.0.0.1") for server in (leader, follower)]
+    before, expired = leader.zxid(), read_metric(leader, "zk_stale_sessions_expired")
+    try:
+        async with reading(leader.address) as client:
+            if is_frozen:
+                follower.freeze()
+            assert await write_checks.CheckSession(client, 20.0).can_move(*addresses) is (None if is_frozen else True)
+        done = await all_closed(leader, before)
+    finally:
+        follower.thaw()
+
+    assert Counter(one.kind for one in done) == {"createSession": 2, "closeSession": 2}
+    assert read_metric(leader, "zk_stale_sessions_expired") == expired
 
 
 async def test_stopping_during_a_close_does_not_close_the_session_again(debugged: Ensemble, monkeypatch) -> None:

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from tests.conftest import SESSION_ID
 from tests.support.deadlines import IMPATIENT, SESSION_TIMEOUT_S, patience_s
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.certificates import secure_port
@@ -93,6 +94,14 @@ def client() -> Iterator[Callable[..., Client]]:
     yield start
     for one in clients:
         one.close()
+
+
+@pytest.fixture
+def own_ensemble(own_ensemble: Ensemble) -> Ensemble:
+    """Without the sessions that an earlier test has left, which would be lost during this one."""
+    leader = own_ensemble.leader()
+    wait_until(lambda: not SESSION_ID.search(leader.send_four_letter_word("dump")), 2 * patience_s(), "no sessions")
+    return own_ensemble
 
 
 Causes = Callable[[], dict[str, tuple[str, str]]]

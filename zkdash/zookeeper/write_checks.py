@@ -433,9 +433,17 @@ class CheckSession:
         """Open a session, and continue it on another server. Return whether it's still the same session."""
         await self._shake_hands(from_address, new_session=True)
         opened_id = self._session_id
-        self.hang_up()
-        await self._shake_hands(to_address, new_session=False)
-        return self._session_id == opened_id
+        first_connection, self._frames = self._frames, None
+        has_moved = False
+        try:
+            await self._shake_hands(to_address, new_session=False)
+            has_moved = self._session_id == opened_id
+        finally:
+            if first_connection is not None:
+                if not has_moved:  # otherwise it would expire, and count as a client's lost session
+                    first_connection.send_request(next(self._xids), CloseInstance)
+                first_connection.abort()
+        return has_moved
 
     def _on_connection_accepted(self) -> Frames:
         self.has_reached_server = True

@@ -27,11 +27,13 @@ from zkdash.apps.znode_rules import ZnodeRules
 from zkdash.common import StartError
 from zkdash.common.bus import HOUSEKEEPING, MINUTE, Bus
 from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.files import remove_drafts
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import RunningServices, Services
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.edits import ConfigEdits
+from zkdash.config.sign_in_file import find_setup_files
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.failures import ProvenOutage
@@ -255,6 +257,7 @@ class Platform:
         running = self._running_services
         if self.store.is_sqlite:
             await self._lock_database()
+            await asyncio.to_thread(self._remove_drafts)
         await self.store.open()
         running.on_stop(self.store.close)
         await finish_setup(self.store, self.config)
@@ -290,6 +293,11 @@ class Platform:
         held = ExitStack()
         await asyncio.to_thread(held.enter_context, lock)
         self._running_services.on_stop(lambda: asyncio.to_thread(held.close))
+
+    def _remove_drafts(self) -> None:
+        files = find_setup_files(self.config.store.url, {})
+        for file in files.in_use if files else ():
+            remove_drafts(file)
 
     async def _restore_discovered_names(self) -> None:
         self.config = await restore_discovered_names(self.config, self.store)

@@ -233,6 +233,26 @@ def test_backup_that_cannot_be_moved_completely_changes_nothing(damage, message,
     assert target.count_tables() == 0
 
 
+def test_move_waits_until_the_configuration_has_what_was_saved(target, backup, tmp_path, capsys):
+    sections = (
+        "[zookeeper:prod]\nservers = zk1:2181\nauth = a:s3cret\n[alert:hook]\nurl = https://hooks.example.com/s3cret\n"
+    )
+    backup.with_suffix(".saved.ini").write_text(sections)
+    conf, moved = tmp_path / "own.conf", tmp_path / "moved"
+    assert main(["backup", str(moved), "--store", f"sqlite:///{backup}"]) == 0
+    restore = ["restore", str(moved), "--store", target.url, "-c", str(conf)]
+
+    conf.write_text(sections.partition("[alert")[0])
+    assert (main(restore), target.count_tables()) == (1, 0)
+    printed = capsys.readouterr().out
+    assert "[alert:hook]\nurl = URL" in printed
+    assert "s3cret" not in printed
+    assert "[zookeeper:prod]" not in printed
+
+    conf.write_text(sections)
+    assert main(restore) == 0
+
+
 def test_data_is_only_replaced_after_it_was_set_aside(target, backup, capsys):
     make_tables(target.url)  # tables alone are no data
     assert target.restore(backup) == 0

@@ -12,12 +12,16 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.test_move_to_postgresql import insert
+from tests.cli.test_restored_access import add_credentials
 from tests.release.record import RELEASES
 from tests.release.stores import load_recorded_store
+from tests.support.builders.backups import add_run, file_of
 from tests.support.services.stores import make_tables, sqlite_store
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
 from zkdash.common import StartError
+from zkdash.store import schema
 from zkdash.store.schema import HEAD
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/backup.md").read_text()
@@ -71,6 +75,30 @@ def test_older_dump_is_restored_twice_and_nothing_is_dropped(database, tmp_path)
     assert database.sql("TABLE invoices") == "42"
     schemas = database.sql("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'zkdash%'").split()
     assert [len(database.sql(f"TABLE {schema}.runs").split()) for schema in schemas] == [2, 2]
+
+
+def test_start_after_pg_restore_keeps_what_was_revoked_or_ended_but_only_once(database, tmp_path):
+    source = file_of(sqlite_store(tmp_path))
+    add_run(source, 1)
+    add_credentials(source, "leaked")
+    add_credentials(source, "valid")
+    insert(source, schema.silences, reason="upgrade", created_at=5)
+    assert main(["restore", str(source), "--store", database.url]) == 0
+    database.shell(BACK_UP)
+    database.sql("DELETE FROM tokens WHERE id = 'leaked'; UPDATE shares SET revoked_at = 9 WHERE title = 'leaked'")
+    database.sql("UPDATE silences SET ended_at = 9; UPDATE tokens SET groups = '[]'")
+
+    for _ in range(2):  # the second time, the tables that are set aside know nothing
+        database.shell(SET_ASIDE, RESTORE)
+    make_tables(database.url)
+
+    assert database.sql("SELECT id, groups FROM tokens") == "valid|[]"
+    assert database.sql("SELECT title FROM shares WHERE revoked_at IS NULL") == "valid"
+    assert database.sql("SELECT ended_at FROM silences") == "9"
+
+    database.sql("UPDATE runs SET alive_at = 9e12; UPDATE tokens SET groups = '[1]'")
+    make_tables(database.url)
+    assert database.sql("SELECT groups FROM tokens") == "[1]"
 
 
 @pytest.mark.parametrize(

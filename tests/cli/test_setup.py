@@ -8,9 +8,11 @@ import io
 import os
 import re
 import sqlite3
+import subprocess
 import sys
 import tempfile
 from contextlib import closing
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from unittest.mock import Mock
@@ -21,6 +23,7 @@ from cryptography import x509
 
 from tests.support.processes.forked import REPO
 from tests.support.website.site import running_site
+from zkdash.access.passwords import hash_password
 from zkdash.access.sign_in_setup import finish_setup
 from zkdash.cli import setup, setup_address, setup_certificate
 from zkdash.cli.program import main
@@ -30,6 +33,7 @@ from zkdash.common.files import acting_as_owner_of
 from zkdash.common.installation import Installation
 from zkdash.config import Config, load
 from zkdash.config.access import AccessConfig
+from zkdash.config.effects import list_users_of_grant
 from zkdash.config.ini import ConfigError
 from zkdash.config.sign_in_file import explain_why_unavailable, is_restart_due, list_own_files, read_sections
 from zkdash.config.web import WebConfig
@@ -112,7 +116,12 @@ def machine(tmp_path, monkeypatch, capsys) -> Machine:
 
 
 def list_roles(config: Config) -> dict[str, set[str]]:
-    return {grant.role: set(grant.users) for grant in config.access.grants}
+    """Return the users whom the grants give each role."""
+    users_by_role: dict[str, set[str]] = {}
+    for grant in config.access.grants:
+        for name in list_users_of_grant(config, grant):
+            users_by_role.setdefault(grant.role, set()).add(name)
+    return users_by_role
 
 
 def test_first_run_turns_on_sign_in_https_and_saving(machine):
@@ -123,7 +132,7 @@ def test_first_run_turns_on_sign_in_https_and_saving(machine):
     assert (config.access.sign_in, config.web.public_url, config.warnings) == ("basic", URL, ())
     assert config.web.listen == config.web.https_addresses == EVERYWHERE
     assert [user.name for user in config.access.users] == ["ada", "bob"]
-    assert list_roles(config) == {"viewer": {"*"}, "admin": {"ada"}}
+    assert list_roles(config) == {"viewer": {"ada", "bob"}, "admin": {"ada"}}
     assert config.saved.is_writable
     assert {file.stat().st_mode & 0o077 for file in machine.folder.glob("zkdash.[su]*")} == {0}
 
@@ -225,19 +234,28 @@ def test_second_run_keeps_what_is_there(machine):
     before, certificate = machine.load().access.users, machine.certificate.read_text()
 
     machine.run("setup", "bob", typed="\n")
+    before = (before[0], replace(before[1], groups=("ops", "role:admin")))
     assert machine.load().access.users == before
-    assert list_roles(machine.load()) == {"viewer": set(), "admin": {"ada", "Bob"}}
+    assert list_roles(machine.load()) == {"viewer": {"Bob"}, "admin": {"ada", "Bob"}}
 
     machine.run("setup", "ada", typed="another password\n")
     ada, bob = machine.load().access.users
     assert (ada != before[0], bob, machine.certificate.read_text()) == (True, before[1], certificate)
 
 
+def test_file_with_the_certificates_of_two_installations_accepts_both(tmp_path):
+    pairs = [(tmp_path / f"{name}.crt", tmp_path / f"{name}.key") for name in ("a", "b")]
+    for certificate, key in pairs:
+        setup_certificate.ensure_certificate(certificate, key, "localhost")
+    (tmp_path / "both").write_text("".join(certificate.read_text() for certificate, _ in pairs))
+    subprocess.run(["openssl", "verify", "-CAfile", tmp_path / "both", pairs[0][0], pairs[1][0]], check=True)
+
+
 def test_certificate_follows_the_url_and_is_renewed_with_the_same_key(machine, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(setup_certificate, "LIFETIME", timedelta(hours=25))
         machine.set_up()
-    assert "renew it" in machine.load().warnings[0]
+    assert "renew it with zkdash setup NAME" in machine.load().warnings[0]
     key = (machine.folder / "zkdash.setup.key").read_text()
     machine.set_up()
     assert machine.load().warnings == ()
@@ -415,7 +433,7 @@ def test_store_needs_sign_in_until_the_setup_is_undone(machine):
     machine.set_up()
     assert machine.needs_sign_in
 
-    files = "zkdash.saved.ini, zkdash.sign-in.ini, zkdash.users, zkdash.setup.crt, zkdash.setup.key"
+    files = "includes zkdash.saved.ini, zkdash.users, zkdash.setup.crt, zkdash.setup.key, zkdash.sign-in.ini"
     assert files in machine.run("backup", str(machine.folder / "after"))
     for backup in ("before", "after"):
         machine.run("restore", str(machine.folder / backup))
@@ -471,13 +489,13 @@ def test_mistyped_password_is_asked_for_again(monkeypatch, capsys):
     assert capsys.readouterr().err.count("Try again.") == 2
 
 
-@pytest.mark.parametrize(("default", "typed"), [("old hash", ["correct horse", "correct hose"]), ("", ["", "other"])])
-def test_only_keeping_the_old_password_needs_no_repetition(monkeypatch, default, typed):
+@pytest.mark.parametrize(("may_be_empty", "typed"), [(True, ["correct horse", "correct hose"]), (False, ["", "other"])])
+def test_only_keeping_the_old_password_needs_no_repetition(monkeypatch, may_be_empty, typed):
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("getpass.getpass", Mock(side_effect=[*typed, ""]))
     with pytest.raises(StartError, match="don't match"):
-        _read_password_hash_once(default)
-    assert _read_password_hash_once("old hash") == "old hash"
+        _read_password_hash_once(may_be_empty=may_be_empty)
+    assert _read_password_hash_once(may_be_empty=True) == ""
 
 
 def test_only_root_acts_as_another_user_and_the_directory_may_be_missing(tmp_path, monkeypatch):
@@ -489,3 +507,108 @@ def test_only_root_acts_as_another_user_and_the_directory_may_be_missing(tmp_pat
     monkeypatch.setattr("zkdash.common.files._ROOT_ID", os.geteuid())
     with acting_as_owner_of(tmp_path / "new/state"):
         pass
+
+
+# Roles
+
+
+def test_role_ends_with_its_user_and_outlasts_other_changes(machine):
+    machine.set_up()
+    machine.run("setup", "bob")
+    machine.run("user", "groups", "bob", "--groups", "ops")
+    machine.run("user", "password", "bob")
+    assert list_roles(machine.load())["admin"] == {"ada", "bob"}
+
+    machine.run("user", "remove", "bob")
+    machine.run("user", "add", "bob")
+    assert list_roles(machine.load()) == {"viewer": {"ada", "bob"}, "admin": {"ada"}}
+
+    machine.run("user", "role", "bob", "operator")
+    machine.run("user", "role", "ada", "viewer")
+    assert list_roles(machine.load()) == {"viewer": {"ada", "bob"}, "operator": {"bob"}}
+    (warning,) = machine.load().warnings
+    assert "nobody is an admin: run zkdash user role NAME admin" in warning
+
+
+def test_admins_whom_the_sign_in_file_names_pass_their_role_to_nobody(machine):
+    machine.set_up()
+    machine.run("user", "add", "eve")
+    machine.run("user", "role", "ada", "viewer")
+    named = re.sub(r"\[grant:setup-operators\][^[]*", "", machine.sign_in.read_text())
+    machine.sign_in.write_text(named.replace("groups = role:admin", "users = ada, bob, Eve\nunmask = yes"))
+
+    assert "makes anybody called Bob an admin" in machine.run("user", "add", "Bob", code=1)
+    machine.run("user", "add", "fay")
+    assert "no grant gives this role" in machine.run("user", "role", "fay", "operator", code=1)
+
+    machine.run("setup", "ada", typed="\n")
+    machine.run("user", "add", "bob")
+    config = machine.load()
+    assert (list_roles(config)["admin"], config.warnings) == ({"ada", "eve"}, ())
+    assert [grant.name for grant in config.access.grants if grant.unmask] == ["setup-admins"]
+
+
+@pytest.mark.parametrize("command", [("user", "add", "fay"), ("user", "password", "ada"), ("setup", "fay")])
+def test_command_that_waits_for_a_password_revives_nobody(machine, monkeypatch, command):
+    machine.set_up()
+    machine.run("user", "add", "bob")
+
+    def remove_bob(password):
+        main(["user", "remove", "bob"])
+        return hash_password(password)
+
+    monkeypatch.setattr("zkdash.access.passwords.hash_password", remove_bob)
+    machine.run(*command)
+    assert {user.name for user in machine.load().access.users} == {"ada", command[-1]}
+
+
+# Backups
+
+
+SAVED = "[zookeeper:prod]\nservers = zk1:2181\n"
+
+
+def test_backup_brings_sign_in_to_a_database_of_another_name(machine, tmp_path_factory):
+    machine.set_up()
+    (machine.folder / "zkdash.saved.ini").write_text(SAVED)
+    assert "has secrets. Only its owner can read it." in machine.run("backup", str(machine.folder / "backup"))
+
+    folder = tmp_path_factory.mktemp("other") / "state"
+    url = f"sqlite:///{folder}/other.db"
+    assert "These users can sign in: ada." in machine.run("restore", str(machine.folder / "backup"), "--store", url)
+
+    config = machine.load(store_url=url)
+    assert (list_roles(config)["admin"], [cluster.name for cluster in config.clusters]) == ({"ada"}, ["prod"])
+    assert config.web.cert == folder / "other.setup.crt"
+    assert {file.stat().st_mode & 0o077 for file in folder.iterdir()} == {0}
+    assert b"PRIVATE KEY" not in (folder / "other.db").read_bytes()
+
+
+def test_restore_keeps_newer_files_and_replaces_older_or_empty_ones(machine, tmp_path_factory):
+    old, new, saved = (machine.folder / name for name in ("old", "new", "zkdash.saved.ini"))
+    standby = ("--store", f"sqlite:///{tmp_path_factory.mktemp('standby')}/zkdash.sqlite")
+    machine.set_up()
+    machine.run("user", "add", "bob")
+    empty = saved.read_text()
+    saved.write_text(SAVED)
+    machine.run("backup", str(old))
+    machine.run("user", "remove", "bob")
+    machine.run("backup", str(new))
+    saved.write_text(empty)
+
+    assert "zkdash.users, which is newer than the backup" in machine.run("restore", str(old))
+    assert machine.run("user", "list") == "ada  role:admin\n"
+    assert "bob" in (machine.folder / "zkdash.users.from-backup").read_text()
+    assert saved.read_text() == SAVED
+
+    machine.run("restore", str(old), *standby)
+    assert "kept as zkdash.users.replaced" in machine.run("restore", str(new), *standby)
+    assert machine.run("user", "list", *standby) == "ada  role:admin\n"
+
+
+def test_restore_brings_back_a_file_without_which_zkdash_does_not_start(machine):
+    machine.set_up()
+    machine.run("backup", str(machine.folder / "backup"))
+    (machine.folder / "zkdash.users").unlink()
+    machine.run("restore", str(machine.folder / "backup"))
+    assert list_roles(machine.start())["admin"] == {"ada"}

@@ -1,21 +1,39 @@
-"""Copy the SQLite database to a file, even while zkdash is running. For PostgreSQL, use pg_dump."""
+"""Copy the SQLite database, saved clusters, receivers and users to a file, even while zkdash is running.
+
+For PostgreSQL, use pg_dump.
+"""
 
 from __future__ import annotations
 
 import argparse
 import os
 import shutil
+import stat
 import sys
 import tempfile
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from zkdash.cli.program import Parser, add_config_option, load_config, say
-from zkdash.config.sign_in_file import find_setup_files
-from zkdash.store.backup import back_up, database_file
+from zkdash.cli.backup_files import collect_files
+from zkdash.cli.program import (
+    Parser,
+    add_config_option,
+    build_command_environment,
+    get_config_files,
+    read_or_report,
+    say,
+)
+from zkdash.common import StartError
+from zkdash.config.ini import ConfigError, Document, read
+from zkdash.config.sections import find_forms
+from zkdash.config.sign_in_file import SetupFiles, find_setup_files
+from zkdash.config.store import read_store
+from zkdash.store.backup import BackedUpFile, back_up, database_file
 
 NICENESS = 10
 """Lets a running zkdash have the processor first."""
+_ACCESS_OF_OTHERS = stat.S_IRWXG | stat.S_IRWXO
 
 
 def parser() -> Parser:
@@ -29,35 +47,62 @@ def add_store_options(parser: Parser) -> None:
     """Add the arguments that say which database is meant."""
     add_config_option(parser, "the configuration with [store] url")
     parser.add_argument("--store", metavar="URL", help="the database, like [store] url: sqlite:///zkdash.sqlite")
-    parser.set_defaults(clusters=(), listen=None)
+
+
+def read_own_files(options: argparse.Namespace) -> tuple[Document, str, SetupFiles | None]:
+    """Return the user's files, the database's URL and the files beside it. Those may be missing or damaged."""
+    environ = build_command_environment(options)
+
+    def read_valid() -> tuple[Document, str, SetupFiles | None]:
+        document = read(get_config_files(options), environ, find_forms)
+        if options.store is not None:
+            document.override("store", "url", options.store, source="--store")
+        url = read_store(document, environ).url
+        if document.errors:
+            raise ConfigError(tuple(document.errors), {})
+        return document, url, find_setup_files(url, environ)
+
+    return read_or_report(read_valid)
 
 
 def run(options: argparse.Namespace) -> int:
-    url = load_config(options).store.url
+    document, url, own_files = read_own_files(options)
     database = database_file(url)
     with suppress(PermissionError):  # a hardened systemd unit forbids it
         os.nice(NICENESS)
+
+    files = collect_files(own_files) if own_files else []
     if options.file != "-":
-        back_up(database, Path(options.file))
+        back_up(database, Path(options.file), files)
         say(f"Backed up {database} to {options.file}")
+        is_private = not Path(options.file).stat().st_mode & _ACCESS_OF_OTHERS
     else:
-        _back_up_to_stdout(database)
-    _name_other_files(url)
+        is_private = _back_up_to_stdout(database, files)
+
+    protection = "Only its owner can read it." if is_private else "Keep it where only you can read it (chmod 600)."
+    notes = [f"The backup has secrets. {protection}"]
+    if files:
+        notes.append(f"It includes {', '.join(file.name for file in files)}.")
+    if document.files:
+        notes.append("Your own configuration, and the files that it names, aren't in it.")
+    sys.stderr.write(f"zkdash: {' '.join(notes)}\n")
     return 0
 
 
-def _back_up_to_stdout(database: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=database.parent) as folder:
+def _back_up_to_stdout(database: Path, files: Sequence[BackedUpFile]) -> bool:
+    """Return whether only its owner can read the output."""
+    if sys.stdout.isatty():
+        raise StartError("a backup isn't text: redirect it, as in zkdash backup - > FILE")
+    is_private = False
+    with suppress(OSError):
+        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+            os.fchmod(sys.stdout.fileno(), 0o600)
+            is_private = not os.fstat(sys.stdout.fileno()).st_mode & _ACCESS_OF_OTHERS
+
+    with tempfile.TemporaryDirectory(dir=database.parent if database.parent.is_dir() else None) as folder:
         copy = Path(folder, "copy")
-        back_up(database, copy)
-        with copy.open("rb") as file:
-            shutil.copyfileobj(file, sys.stdout.buffer)
-
-
-def _name_other_files(store_url: str) -> None:
-    """Name what zkdash keeps beside the database. It has secrets, so it's in no backup."""
-    files = find_setup_files(store_url, {})
-    paths = (files.saved, files.sign_in, files.users, files.certificate, files.key) if files else ()
-    if existing := [path for path in paths if path.exists()]:
-        names = ", ".join(path.name for path in existing)
-        sys.stderr.write(f"zkdash: the backup doesn't include these, so copy them from {existing[0].parent}: {names}\n")
+        back_up(database, copy, files)
+        file = copy.open("rb")  # it has no name while a slow reader takes it
+    with file:
+        shutil.copyfileobj(file, sys.stdout.buffer)
+    return is_private

@@ -1,22 +1,28 @@
-"""Replace the SQLite database with a backup, or fill an empty PostgreSQL database with it. Stop zkdash first."""
+"""Restore the SQLite database and its files from a backup, or fill an empty PostgreSQL database. Stop zkdash first."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import shutil
+import sys
+import tempfile
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
-from zkdash.cli.backup import add_store_options
-from zkdash.cli.program import Parser, load_config, say
+from zkdash.cli.backup import add_store_options, read_own_files
+from zkdash.cli.backup_files import check_saved_sections_are_configured, restore_files
+from zkdash.cli.program import Parser, say
 from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count
-from zkdash.config.sign_in_file import find_used_file
+from zkdash.config.ini import Document
+from zkdash.config.sign_in_file import SetupFiles
 from zkdash.store import Store, sign_in_setup
-from zkdash.store.backup import database_file, restore
+from zkdash.store.backup import check_backup, database_file, read_backed_up_files, restore
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.revocations import Credential, RestoredAccess, RestoredSilences, SilenceSummary
 
@@ -24,7 +30,9 @@ from zkdash.store.revocations import Credential, RestoredAccess, RestoredSilence
 def parser() -> Parser:
     parser = Parser(prog="zkdash restore", description=__doc__)
     source = parser.add_mutually_exclusive_group(required=True)
-    source.add_argument("file", metavar="FILE", nargs="?", type=Path, help="a file written by zkdash backup")
+    source.add_argument(
+        "file", metavar="FILE", nargs="?", type=Path, help="a file of zkdash backup; - for standard input"
+    )
     source.add_argument(
         "--set-aside", action="store_true", help="PostgreSQL: move zkdash's tables to a new schema, before a restore"
     )
@@ -33,18 +41,21 @@ def parser() -> Parser:
 
 
 def run(options: argparse.Namespace) -> int:
-    config = load_config(options)
-    url = config.store.url
+    document, url, files = read_own_files(options)
     store = Store(url)
     if options.set_aside:
         _set_tables_aside(store)
         return 0
 
-    if store.is_sqlite:
-        access = _restore_sqlite(options.file, database_file(url))
-    else:
-        access = _fill_postgresql(options.file, store)
-    if find_used_file(config.files):
+    with _open_backup(options.file) as backup:
+        source = "standard input" if backup != options.file else str(backup)
+        if store.is_sqlite:
+            access = _restore_sqlite(backup, source, database_file(url), files)
+        else:
+            access = _fill_postgresql(backup, source, store, files, document)
+
+    has_own_sign_in = (document.section("access").get("sign_in") or "none").lower() != "none"
+    if files and files.sign_in.exists() and not has_own_sign_in:
         asyncio.run(_require_sign_in(store))
     _report_access(access)
     _report_silences(access.silences)
@@ -52,22 +63,49 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
-def _restore_sqlite(backup: Path, database: Path) -> RestoredAccess:
+@contextmanager
+def _open_backup(file: Path) -> Iterator[Path]:
+    """Yield the file, or for - a private copy of standard input."""
+    if str(file) != "-":
+        yield file
+        return
+    if sys.stdin.isatty():
+        raise StartError("redirect the backup into this command, as in zkdash restore - < FILE")
+
+    with tempfile.TemporaryDirectory(prefix="zkdash-restore-") as folder:
+        copy = Path(folder, "standard-input")
+        try:
+            with copy.open("wb") as target:
+                shutil.copyfileobj(sys.stdin.buffer, target)
+        except OSError as error:
+            raise StartError(f"can't copy the backup to $TMPDIR: {error.strerror}") from None
+        if not copy.stat().st_size:
+            raise StartError("standard input is empty: pass the backup with < FILE, and -i to docker or kubectl")
+        yield copy
+
+
+def _restore_sqlite(backup: Path, source: str, database: Path, files: SetupFiles | None) -> RestoredAccess:
     report = restore(backup, database)
 
-    say(f"Restored {database} from {backup}.")
+    say(f"Restored {database} from {source}.")
     if report.kept_as is not None:
         say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
+    if files and files.sign_in in restore_files(read_backed_up_files(backup), files):
+        say("zkdash has the same URL as before. For another one, run zkdash setup NAME with the option --url.")
     return report.access
 
 
-def _fill_postgresql(backup: Path, store: Store) -> RestoredAccess:
+def _fill_postgresql(
+    backup: Path, source: str, store: Store, files: SetupFiles | None, document: Document
+) -> RestoredAccess:
     from zkdash.store.move import move_to_postgresql  # loads asyncpg, which is slow
 
+    check_backup(backup, may_be_newer=False)
+    check_saved_sections_are_configured(read_backed_up_files(backup), files.saved if files else None, document)
     with TerminalProgress() as progress:
         report = asyncio.run(move_to_postgresql(backup, store, progress))
 
-    say(f"Restored {store.where} from {backup}: {count(report.row_count, 'row')}.")
+    say(f"Restored {store.where} from {source}: {count(report.row_count, 'row')}.")
     if report.adjusted:
         say("PostgreSQL can't store these as they were, so characters were replaced, keys shortened or numbers capped:")
     for column, value_count in sorted(report.adjusted.items()):

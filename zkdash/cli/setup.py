@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -25,15 +24,15 @@ from zkdash.cli.program import (
     read_or_report,
     say,
 )
-from zkdash.cli.user import find_names_ignoring_case, load_users, read_password_hash
+from zkdash.cli.user import find_names_ignoring_case, read_password_hash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
 from zkdash.common.files import acting_as_owner_of
 from zkdash.common.installation import Installation
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
-from zkdash.config import saved, sign_in_file, values
-from zkdash.config.access import GRANT_PREFIX, AccessConfig, User, write_users
+from zkdash.config import people, saved, sign_in_file, values
+from zkdash.config.access import GRANT_PREFIX, AccessConfig, User
 from zkdash.config.https import parse_listen
 from zkdash.config.ini import ConfigError, read
 from zkdash.config.options import read_section
@@ -46,7 +45,6 @@ from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.schema import Connection
 
-_ADMINS = f"{GRANT_PREFIX}setup-admins"
 _EVERYBODY = f"{GRANT_PREFIX}setup-everybody"
 _BUSY_TIMEOUT_S = 30.0
 
@@ -78,8 +76,7 @@ def parser() -> Parser:
 
 
 def _parse_name(text: str) -> str:
-    """Accept the usernames that a grant reads as they are written."""
-    if not re.fullmatch(r"\w[\w.@+-]{0,99}", text):
+    if not people.PLAIN_NAME.fullmatch(text):
         raise argparse.ArgumentTypeError("write a username of at most 100 letters, digits and . _ - + @, such as ada")
     return text
 
@@ -156,27 +153,32 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
 
     url = sections["web"]["public_url"]
     users_file = files.sign_in.parent / sections["access"]["users_file"]
-    users = load_users(users_file)
-    name = options.name if options.name in users else next(iter(find_names_ignoring_case(users, options.name)), "")
+    users = people.load_users(users_file)
+    name = _find_name(users, options.name) or options.name
     has_own_certificate = sections["web"].get("cert") != files.certificate.name
     if not has_own_certificate and "key_password" not in sections["web"]:
         setup_certificate.check_pair(files.certificate, files.key)
     _explain_url(url, sections["web"]["listen"])
-    admin = _ask_for_password(users.get(name), options.name)
-    _add_admin(sections, admin.name)
+    new_hash = _ask_for_password(name, is_new=name not in users)
+    named_admins = people.list_named_admins(sections)
+    people.use_role_grants(sections)
 
     # Nothing has an effect before the sign-in file is there, and zkdash can start with all that it names.
     _write_store(current.store_url, sign_in_setup.find_new_link_owner)  # creates the database and its directory
     if not has_own_certificate:
         setup_certificate.ensure_certificate(files.certificate, files.key, setup_address.get_host(url))
-    write_users(users_file, (users | {admin.name: admin}).values())
+    with people.changing_users(users_file) as latest:  # they may have changed during the prompt
+        _set_password(latest, name, new_hash)
+        for admin in (name, *named_admins):
+            if spelling := _find_name(latest, admin, ignore_case=current.access.ignore_case):
+                latest[spelling] = people.with_role(latest[spelling], "admin")
     sign_in_file.write_sections(files.sign_in, sections)
     takes_links = options.keep_links or current.is_private
-    owner, titles = _write_store(current.store_url, lambda store: _note_setup(store, admin.name, takes_links))
+    owner, titles = _write_store(current.store_url, lambda store: _note_setup(store, name, takes_links))
     if current.web.save_in_browser == "auto" and not os.path.lexists(files.saved):
         saved.write_text(files.saved, saved.format_file([]))
 
-    say(f"{admin.name} is an admin. The settings are in {files.sign_in}.")
+    say(f"{name} is an admin. The settings are in {files.sign_in}.")
     _report_links(owner, titles, url)
     needs_restart = sections != old_sections or bool(owner)
     is_self_signed = not has_own_certificate and not setup_certificate.is_somebody_elses(files.certificate)
@@ -216,11 +218,18 @@ def _choose_sections(current: _Current, files: SetupFiles, old: Sections, url: s
     }
 
 
-def _add_admin(sections: Sections, name: str) -> None:
-    grant = sections.setdefault(_ADMINS, {"users": "", "role": "admin"})
-    admins = grant.get("users", "")
-    if name not in values.words(admins):
-        grant["users"] = f"{name}, {admins}" if admins else name  # a comment may follow the others
+def _find_name(users: dict[str, User], name: str, *, ignore_case: bool = True) -> str:
+    """Return how the users file spells a name; "" if it doesn't have it."""
+    if name in users:
+        return name
+    return next(iter(find_names_ignoring_case(users, name)), "") if ignore_case else ""
+
+
+def _set_password(users: dict[str, User], name: str, new_hash: str) -> None:
+    if new_hash:
+        users[name] = replace(users.get(name, User(name, "")), hash=new_hash)
+    elif name not in users:
+        raise StartError(f"{name} was removed meanwhile: run this command again")
 
 
 def _explain_url(url: str, listen: str) -> None:
@@ -231,12 +240,10 @@ def _explain_url(url: str, listen: str) -> None:
         say(f"{' '.join(filter(None, doubts))} For another URL, press Ctrl-C, and use --url.")
 
 
-def _ask_for_password(user: User | None, name: str) -> User:
-    if user is None:
-        say(f"Choose a password for {name}.")
-        return User(name, read_password_hash())
-    say(f"Choose a new password for {user.name}, or press Enter to keep it.")
-    return replace(user, hash=read_password_hash(default=user.hash))
+def _ask_for_password(name: str, *, is_new: bool) -> str:
+    """Return its hash, or "" to keep the password."""
+    say(f"Choose a password for {name}." if is_new else f"Choose a new password for {name}, or press Enter to keep it.")
+    return read_password_hash(may_be_empty=not is_new)
 
 
 def _write_store[T](url: str, change: Callable[[Connection], Awaitable[T]]) -> T:

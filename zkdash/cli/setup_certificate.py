@@ -15,11 +15,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from zkdash.common import StartError
 from zkdash.common.files import write_file
-from zkdash.config.certificates import Validity, read_binary
+from zkdash.config.certificates import SETUP_ISSUER, Validity, read_binary
 
 LIFETIME = timedelta(days=825)
 """The longest that Apple's systems accept."""
-_SUBJECT = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "zkdash setup")])
+_SUBJECT = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, SETUP_ISSUER)])
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """Earlier links and bookmarks have these."""
 
@@ -92,6 +92,9 @@ def _create_certificate(key: _Key, host: str) -> x509.Certificate:
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([x509.oid.ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        # All installations have the same subject. Without these, OpenSSL only tries the first one in a file of CAs.
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
 

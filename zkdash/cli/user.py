@@ -12,13 +12,16 @@ from pathlib import Path
 from zkdash.cli.program import Parser, add_config_option, build_command_environment, get_config_files, say
 from zkdash.common import StartError
 from zkdash.common.files import acting_as_owner_of
-from zkdash.config.access import User, is_valid_name, read_users, read_users_path, write_users
+from zkdash.config import people, values
+from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, User, is_valid_name, read_users_path
+from zkdash.config.ini import Document
 from zkdash.config.sign_in_file import find_used_file, read_with_sign_in
 
 HELP_BY_ACTION = {
     "add": "add a user; asks for the password, or reads it from standard input",
     "password": "change a user's password and end their sessions",
     "groups": "set a user's groups",
+    "role": "set a user's role, after zkdash setup",
     "remove": "remove a user, their sessions, tokens and share links",
     "list": "list all users",
 }
@@ -34,6 +37,8 @@ def parser() -> Parser:
             command.add_argument("name", metavar="NAME", help="the user's name")
         if action in ("add", "groups"):
             command.add_argument("--groups", default="", help="such as ops,devs, or '' for none")
+        if action == "role":
+            command.add_argument("role", choices=people.ROLES, help="what the user may do")
         add_config_option(command, "the configuration whose [access] users_file is changed")
         command.add_argument("--file", type=Path, metavar="FILE", help="the users file to change")
         command.add_argument("--store", metavar="URL", help="after zkdash setup: the database, if zkdash has --store")
@@ -45,7 +50,10 @@ def run(options: argparse.Namespace) -> int:
         parser().print_help()
         return 0
 
-    path, sign_in_file = _find_users_file(options)
+    path, document = _find_users_file(options)
+    sign_in_file = find_used_file(document.files) if document else None
+    if document:
+        _check_grants(document, options, has_sign_in_file=sign_in_file is not None)
     try:
         with acting_as_owner_of(sign_in_file.parent) if sign_in_file else nullcontext():
             _run_action(path, options)
@@ -54,24 +62,33 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
+def _check_grants(document: Document, options: argparse.Namespace, *, has_sign_in_file: bool) -> None:
+    """Raise StartError if the user wouldn't get the role that the command says."""
+    remedy = "Run zkdash setup with the name of a current admin, restart zkdash, and try again"
+    if options.action in ("add", "role") and has_sign_in_file:
+        named_admins = people.list_named_admins(document.values)
+        if options.name.casefold() in map(str.casefold, named_admins):
+            raise StartError(f"[{people.ADMINS}] makes anybody called {options.name} an admin. {remedy}")
+
+    if options.action == "role" and (group := GROUP_BY_ROLE.get(options.role)):
+        lines = [document.section(section).get("groups") or "" for section in document.list_sections(GRANT_PREFIX)]
+        if not any(group in values.words(line) for line in lines):
+            advice = remedy if has_sign_in_file else f"Add a [grant:NAME] with groups = {group}"
+            raise StartError(f"no grant gives this role. {advice}")
+
+
 def _run_action(path: Path, options: argparse.Namespace) -> None:
-    users = load_users(path)
     if options.action == "list":
-        _print_users(users)
+        _print_users(people.load_users(path))
         return
 
-    confirmation = _change_users(users, options)
-    write_users(path, users.values())
+    password_hash = ""
+    if options.action in ("add", "password"):
+        _change_users(people.load_users(path), options, "")  # refuses a wrong name before the prompt
+        password_hash = read_password_hash()
+    with people.changing_users(path) as users:
+        confirmation = _change_users(users, options, password_hash)
     say(f"{confirmation} in {path}.")
-
-
-def load_users(path: Path) -> dict[str, User]:
-    if not path.exists():
-        return {}
-    try:
-        return {user.name: user for user in read_users(path)}
-    except ValueError as error:
-        raise StartError(f"{path}: {error}") from None
 
 
 def _print_users(users: dict[str, User]) -> None:
@@ -80,7 +97,7 @@ def _print_users(users: dict[str, User]) -> None:
         sys.stdout.write(f"{user.name}{groups}\n")
 
 
-def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
+def _change_users(users: dict[str, User], options: argparse.Namespace, password_hash: str) -> str:
     """Change the users as the command says, and return what was done."""
     if not is_valid_name(options.name):
         raise StartError(
@@ -89,7 +106,7 @@ def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
 
     if options.action == "add":
         _check_name_is_free(users, options.name)
-        users[options.name] = User(options.name, read_password_hash(), _parse_groups(options.groups))
+        users[options.name] = User(options.name, password_hash, _parse_groups(options.groups))
         return f"Created user {options.name}"
 
     user = _find_user(users, options.name)
@@ -97,13 +114,18 @@ def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
         del users[user.name]
         return f"Deleted user {user.name}"
 
+    if options.action == "role":
+        users[user.name] = people.with_role(user, options.role)
+        return f"Changed the role of {user.name} to {options.role}"
+
     if options.action == "groups":
-        if user.groups and not options.groups:
-            sys.stderr.write(f"zkdash: {user.name} is no longer in any group; previously: {','.join(user.groups)}\n")
-        users[user.name] = replace(user, groups=_parse_groups(options.groups))
+        old_groups = people.with_role(user, "viewer").groups
+        if old_groups and not options.groups:
+            sys.stderr.write(f"zkdash: {user.name} is no longer in any group; previously: {','.join(old_groups)}\n")
+        users[user.name] = people.with_role(replace(user, groups=_parse_groups(options.groups)), people.get_role(user))
         return f"Changed the groups of {user.name}"
 
-    users[user.name] = replace(user, hash=read_password_hash())
+    users[user.name] = replace(user, hash=password_hash)
     return f"Changed the password of {user.name}"
 
 
@@ -139,40 +161,40 @@ def _parse_groups(text: str) -> tuple[str, ...]:
     return groups
 
 
-def read_password_hash(default: str = "") -> str:
+def read_password_hash(*, may_be_empty: bool = False) -> str:
     """Read a password, typed twice or from the first line of standard input, and return its hash.
 
-    If there is a `default`, an empty password stands for it.
+    If it `may_be_empty`, the hash of an empty one is "".
     """
     if sys.stdin.isatty():
         for _ in range(_PASSWORD_RETRIES):
             try:
-                return _read_password_hash_once(default)
+                return _read_password_hash_once(may_be_empty=may_be_empty)
             except StartError as error:
                 sys.stderr.write(f"zkdash: {error}. Try again.\n")
-    return _read_password_hash_once(default)
+    return _read_password_hash_once(may_be_empty=may_be_empty)
 
 
-def _read_password_hash_once(default: str) -> str:
+def _read_password_hash_once(*, may_be_empty: bool) -> str:
     from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, hash_password
 
     if sys.stdin.isatty():
         password = getpass.getpass("Password: ")
-        if (password or not default) and getpass.getpass("Repeat password: ") != password:
+        if (password or not may_be_empty) and getpass.getpass("Repeat password: ") != password:
             raise StartError("the passwords don't match")
     else:
         password = sys.stdin.readline()
 
     password = password.strip()
-    if default and not password:
-        return default
+    if may_be_empty and not password:
+        return ""
     if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
         raise StartError(f"a password must have {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
     return hash_password(password)
 
 
-def _find_users_file(options: argparse.Namespace) -> tuple[Path, Path | None]:
-    """Return the users file, and the sign-in file of `zkdash setup` if that names it."""
+def _find_users_file(options: argparse.Namespace) -> tuple[Path, Document | None]:
+    """Return the users file, and the configuration if that names it."""
     if options.file is not None:
         return Path(options.file), None
     document = read_with_sign_in(get_config_files(options), build_command_environment(options), options.store)
@@ -184,4 +206,4 @@ def _find_users_file(options: argparse.Namespace) -> tuple[Path, Path | None]:
             "sign-in isn't set up: run zkdash setup NAME first. Or "
             "name the users file with --file FILE, or a configuration that has [access] users_file with -c FILE"
         )
-    return path, find_used_file(document.files)
+    return path, document

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import shutil
 import stat
 import tempfile
 import tomllib
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 _ROOT_ID = 0
+_DRAFT = ".zkdash-draft-"
 
 
 def read_toml(module: str, name: str) -> Any:
@@ -23,7 +25,8 @@ def read_toml(module: str, name: str) -> Any:
 def write_file(path: Path, text: str, mode: int = 0o600, *, errors: str = "strict") -> None:
     """Replace a file's text atomically. Its owner, group, mode and symbolic links stay. Raises OSError."""
     target = path.resolve()
-    descriptor, temporary = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}.")  # with mode 0600
+    remove_drafts(target)
+    descriptor, temporary = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}{_DRAFT}")  # with mode 0600
     try:
         with os.fdopen(descriptor, "w", encoding="utf-8", errors=errors) as file:
             file.write(text)
@@ -38,6 +41,14 @@ def write_file(path: Path, text: str, mode: int = 0o600, *, errors: str = "stric
             shutil.copyfile(temporary, target)  # somebody else's file, or a mounted one
     finally:
         Path(temporary).unlink(missing_ok=True)
+
+
+def remove_drafts(path: Path) -> None:
+    """Delete what a `write_file` that was killed has left, because it may have secrets."""
+    target = path.resolve()
+    for draft in target.parent.glob(f".{glob.escape(target.name)}{_DRAFT}*"):
+        with suppress(OSError):
+            draft.unlink()
 
 
 def copy_owner_and_mode(new: Path, target: Path, mode: int) -> None:

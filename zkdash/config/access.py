@@ -15,7 +15,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
-from zkdash.common.globs import list_exceptions, unmatched
+from zkdash.common.globs import is_listed, list_exceptions, unmatched
 from zkdash.common.paths import is_within
 from zkdash.common.people import People
 from zkdash.common.retired_names import is_retired
@@ -23,7 +23,7 @@ from zkdash.common.selectors import ClusterSelector, get_selector, parse_selecto
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import loose_lists, values
 from zkdash.config.cleaning import Form
-from zkdash.config.grammar import Item
+from zkdash.config.grammar import Item, is_verbatim
 from zkdash.config.ini import Document
 from zkdash.config.lists import (
     UnlikelyItems,
@@ -40,11 +40,16 @@ from zkdash.config.values import matching, yes_no
 
 type Network = IPv4Network | IPv6Network
 GRANT_PREFIX = "grant:"
+GROUP_BY_ROLE = {"operator": "role:operator", "admin": "role:admin"}
+"""The groups to which `zkdash setup` gives roles. `zkdash user` refuses a colon in other groups."""
 DAY_S = 86_400.0
 ARGON2_HASH = re.compile(r"\$argon2id\$v=\d+\$m=\d{1,7},t=\d{1,3},p=\d{1,3}\$[A-Za-z0-9+/]{8,}\$[A-Za-z0-9+/]{16,}")
 USER_NAME = re.compile(r"[^\s:,*?\[\]]{1,100}")
 _COMMENT_IN_USERS_FILE = re.compile(r"(?<!\S)#(?!\w).*|(?:^|(?<=[^\s,]))\s*(?<!\S)#.*")
 """A comment in the users file. After a comma, #name is a group, which a grant may deny something to."""
+_WORDS_FOR_EXCEPT = ("!", "-", "not", "except", "without")
+_MARK_BEFORE_QUOTE = re.compile(r"""(?<![^\s,;])[!-](["'])(?=\w)""")
+"""In !"Ext Staff", the mark of an exception belongs between the quotes."""
 ALLOW_SILENCING = "set [web] without_sign_in = anyone may look and silence alerts"
 FORBIDDEN_MODE_BITS = stat.S_IRWXG & ~stat.S_IRGRP | stat.S_IRWXO
 
@@ -107,8 +112,16 @@ GRANT_LIST_TYPES: dict[str, ListType] = {
 }
 
 
-def _parse_paths(text: str) -> tuple[str, ...]:
+def parse_granted_paths(text: str) -> tuple[str, ...]:
+    """A line such as !/a/keys can't make an exception, so the paths above that one give no access."""
     paths = parse_list_that_grants_access(GRANT_LIST_TYPES["paths"], text)
+    marked = (path.removeprefix("/") for path in paths if path.startswith("/!/"))
+    excepted = [path.removeprefix("!") for path in marked if not is_verbatim(text, path)]
+    return tuple(path for path in paths if not any(is_within(each, path) for each in excepted))
+
+
+def _parse_paths(text: str) -> tuple[str, ...]:
+    paths = parse_granted_paths(text)
     if not paths:
         raise ValueError("write at least one path, such as /")
     return paths
@@ -304,7 +317,7 @@ def read_access(
     """Read the access settings. A grant may refer to all `possible_names`. `users` stand in for the users file."""
     reader = SectionReader(document, "access", options_of(AccessConfig))
     sections = document.list_sections(GRANT_PREFIX)
-    grants = tuple(_resolve_clusters(_read_grant(document, section), clusters) for section in sections)
+    grants = tuple(resolve_clusters(_read_grant(document, section), clusters) for section in sections)
     config = AccessConfig(**reader.fields(AccessConfig), grants=grants)
 
     if config.sign_in == "proxy" and not config.proxies and not reader.has("proxy_addresses"):
@@ -325,7 +338,7 @@ def read_access(
     return config
 
 
-def _resolve_clusters(grant: GrantConfig, clusters: Sequence[ClusterIdentity]) -> GrantConfig:
+def resolve_clusters(grant: GrantConfig, clusters: Sequence[ClusterIdentity]) -> GrantConfig:
     """Return a grant with the names that it covers now. Stored texts have former names, so these are among them.
 
     Tags are resolved here, when the configuration is read. So a changed tag is a changed permission, which caches and
@@ -355,7 +368,11 @@ def _warn_of_grant_without_effect(
         return
 
     name_patterns = grant.selector.name_patterns if grant.clusters else ("(empty)",)
-    if advice := unmatched([name for name in name_patterns if not is_retired(name)], clusters, "cluster"):
+    cluster_patterns = [name for name in name_patterns if not is_retired(name)]
+    if grant.role == "none":  # it covers other capitals too
+        folded_names = [name.casefold() for name in clusters]
+        cluster_patterns = [each for each in cluster_patterns if not is_listed(folded_names, [each.casefold()])]
+    if advice := unmatched(cluster_patterns, clusters, "cluster"):
         document.warning(section, "clusters", advice)
     if grant.groups and config.oidc is not None and not config.oidc.groups_claim:
         document.warning(section, "groups", "nobody is in these groups: set [access] groups_claim, which is empty")
@@ -364,7 +381,8 @@ def _warn_of_grant_without_effect(
         return
 
     users = [config.normalize(user.name) for user in config.users]
-    for kind, patterns, names in (("user", grant.users, users), ("group", grant.groups, _list_groups(config))):
+    groups = [*_list_groups(config), *(group for group in grant.groups if group in GROUP_BY_ROLE.values())]
+    for kind, patterns, names in (("user", grant.users, users), ("group", grant.groups, groups)):
         normalized = map(config.normalize, patterns)
         without_marks = [each if each in names else each.removeprefix("!") for each in normalized]
         if advice := unmatched(without_marks, names, kind):
@@ -419,6 +437,9 @@ def _read_oidc(reader: SectionReader) -> OidcConfig:
 
 
 def _read_grant(document: Document, section: str) -> GrantConfig:
+    for key in ("users", "groups"):
+        if text := document.section(section).get(key):
+            document.values[section][key] = _MARK_BEFORE_QUOTE.sub(r"\1!", text)
     reader = SectionReader(document, section, options_of(GrantConfig))
     grant = GrantConfig(reader.name(GRANT_PREFIX), **reader.fields(GrantConfig))
     if reader.is_valid and not grant.users and not grant.groups:
@@ -430,7 +451,23 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
 
     for key, list_type in GRANT_LIST_TYPES.items():
         warn_of_unclear_grant(reader, key, list_type)
-    return grant
+    users = _spell_exceptions(grant.users, reader.text("users"))
+    return replace(grant, users=users, groups=_spell_exceptions(grant.groups, reader.text("groups")))
+
+
+def _spell_exceptions(names: Iterable[str], text: str) -> tuple[str, ...]:
+    """Read -eve, ! eve, not eve and except eve as !eve. A word such as except is for all names after it."""
+    spelled = []
+    is_excepting = False
+    for name in names:
+        is_bare = not is_verbatim(text, name)
+        if is_bare and name.lower() in _WORDS_FOR_EXCEPT:
+            is_excepting = True
+        elif is_excepting or name.startswith("! ") or (is_bare and name.startswith("-")):
+            spelled.append(f"!{name.lstrip('!- ')}")
+        else:
+            spelled.append(name)
+    return tuple(spelled)
 
 
 def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:

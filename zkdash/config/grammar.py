@@ -269,3 +269,9 @@ def format_list(items: Collection[str], *, are_patterns: bool = True) -> str:
 def _format_verbatim(text: str) -> str:
     escaped = text.replace("`", "``").replace("$", "$$")  # a single $ would begin a variable
     return f"`{escaped}`"
+
+
+def is_verbatim(text: str, item: str) -> bool:
+    """Return whether a name or a path of a list is between backticks. /a/ is also read as /a and /a/*."""
+    written = split_items(text, always_begins_item)
+    return any(each.is_verbatim and each.text.strip("/*") == item.strip("/*") for each in written)

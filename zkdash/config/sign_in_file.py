@@ -57,6 +57,11 @@ class SetupFiles:
     undone: Path
     """Where `zkdash setup --undo` moves the sign-in file."""
 
+    @property
+    def in_use(self) -> tuple[Path, ...]:
+        """The sign-in file comes last, because it names others."""
+        return self.saved, self.users, self.certificate, self.key, self.sign_in
+
 
 def find_setup_files(store_url: str, environ: Mapping[str, str]) -> SetupFiles | None:
     """Return where the files beside the database are, or would be."""

@@ -7,9 +7,9 @@ import os
 import shutil
 import sqlite3
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -23,7 +23,7 @@ from zkdash.store import async_url
 from zkdash.store.errors import explain_error
 from zkdash.store.lock import DatabaseInUse, lock_database
 from zkdash.store.postgresql_restore import TABLES_OF_EVERY_RELEASE
-from zkdash.store.revocations import RestoredAccess, keep_revocations
+from zkdash.store.revocations import RestoredAccess, SqliteTables, keep_revocations
 from zkdash.store.schema import HEAD
 
 _ONLY_SQLITE_MESSAGE = "zkdash only backs up SQLite. For PostgreSQL, use pg_dump and pg_restore"
@@ -42,6 +42,15 @@ class RestoreReport:
     access: RestoredAccess
 
 
+@dataclass(frozen=True, slots=True)
+class BackedUpFile:
+    """A file from beside the database, which a backup has in a table of its own."""
+
+    name: str
+    modified_ns: int
+    content: bytes = field(repr=False)
+
+
 def database_file(url: str) -> Path:
     """Return the file of an SQLite database. Raises StartError for PostgreSQL."""
     location = async_url(url)
@@ -50,7 +59,7 @@ def database_file(url: str) -> Path:
     return Path(location.database or "").resolve()
 
 
-def back_up(database: Path, target: Path) -> None:
+def back_up(database: Path, target: Path, files: Iterable[BackedUpFile] = ()) -> None:
     """Write a consistent copy, also while zkdash runs. `target` is replaced when it's complete. Raises StartError."""
     if not database.is_file():
         raise StartError(f"there is no database yet: {database}")
@@ -63,9 +72,25 @@ def back_up(database: Path, target: Path) -> None:
             _copy_database(database, copy)
             if not _is_backup(copy):
                 raise StartError(f"{database} is not a zkdash database: check [store] url")
+            _add_files(copy, files)
             copy.replace(target.resolve())
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't back up {database} to {target}: {error}") from error
+
+
+def _add_files(backup: Path, files: Iterable[BackedUpFile]) -> None:
+    with closing(_connect(backup, "rw")) as connection, connection:
+        connection.execute("DROP TABLE IF EXISTS backup_files")  # if the database is a backup that somebody has copied
+        connection.execute("CREATE TABLE backup_files (name TEXT, modified_ns INTEGER, content BLOB)")
+        connection.executemany("INSERT INTO backup_files VALUES (?, ?, ?)", map(astuple, files))
+
+
+def read_backed_up_files(backup: Path) -> list[BackedUpFile]:
+    """Return the files in a backup that has passed `check_backup`."""
+    with closing(_connect(backup, _choose_open_mode(backup))) as connection:
+        if "backup_files" not in _list_tables(connection):
+            return []
+        return [BackedUpFile(*row) for row in connection.execute("SELECT name, modified_ns, content FROM backup_files")]
 
 
 def _check_target(target: Path, database: Path) -> None:
@@ -119,13 +144,15 @@ def _restore_via_temporary_file(new_file: Path, backup: Path, database: Path) ->
     with closing(_connect(new_file, "rw")) as restored, restored:
         if is_readable:
             with closing(_connect(database, "ro")) as replaced:
-                access = keep_revocations(restored, replaced)
+                access = keep_revocations(SqliteTables(restored), SqliteTables(replaced))
         else:
-            access = keep_revocations(restored, None)
+            access = keep_revocations(SqliteTables(restored), None)
+        restored.execute("PRAGMA secure_delete = ON")  # others may be able to read the database
+        restored.execute("DROP TABLE IF EXISTS backup_files")
 
     kept_as = None
     if database.exists():
-        kept_as = _find_unused_name(database, "replaced" if is_readable else "damaged")
+        kept_as = find_unused_name(database, "replaced" if is_readable else "damaged")
     _replace_database_file(database, new_file=new_file, kept_as=kept_as)
     return RestoreReport(kept_as, access)
 
@@ -151,7 +178,7 @@ def _check_replaceable(database: Path) -> bool:
     return True
 
 
-def _find_unused_name(database: Path, suffix: str) -> Path:
+def find_unused_name(database: Path, suffix: str) -> Path:
     """Return NAME.SUFFIX, or NAME.SUFFIX-2 and so on, so that a second restore keeps what the first has kept."""
     file = database.with_name(f"{database.name}.{suffix}")
     numbers = itertools.count(2)

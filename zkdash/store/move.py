@@ -25,10 +25,10 @@ from zkdash.common import StartError
 from zkdash.common.progress import Progress
 from zkdash.common.storable import SAFE_KEY_BYTES, shorten_key, to_storable_text
 from zkdash.store import Store, postgresql_restore, schema
-from zkdash.store.backup import check_backup, read_as_current_version
+from zkdash.store.backup import read_as_current_version
 from zkdash.store.errors import explain_error
 from zkdash.store.postgresql_connection import DRIVER_ERRORS
-from zkdash.store.revocations import RestoredAccess, keep_revocations
+from zkdash.store.revocations import RestoredAccess, SqliteTables, keep_revocations
 from zkdash.store.schema import Connection
 
 _TABLES_NOT_MOVED = (schema.compatibility, schema.leases, schema.replicas)
@@ -53,8 +53,7 @@ class MoveReport:
 
 
 async def move_to_postgresql(backup: Path, store: Store, progress: Progress) -> MoveReport:
-    """Fill a closed store that has no data. The backup is only read. Raises StartError."""
-    check_backup(backup, may_be_newer=False)
+    """Fill a closed store that has no data, from a backup that has passed `check_backup`. Raises StartError."""
     async with store.begin_restore() as target:
         await postgresql_restore.make_room_for_backup(target, store.where)
         await schema.create_tables(target)
@@ -64,7 +63,9 @@ async def move_to_postgresql(backup: Path, store: Store, progress: Progress) -> 
                 copier = _Copier(source, target, progress)
                 await copier.copy_tables()
                 await schema.save_compatibility(target)
-                return MoveReport(copier.copied_rows, copier.adjusted, keep_revocations(source, None))
+                access = await postgresql_restore.keep_revocations_of_set_aside(target)
+                access = access or keep_revocations(SqliteTables(source), None)
+                return MoveReport(copier.copied_rows, copier.adjusted, access)
         except sqlite3.Error as error:
             raise StartError(f"can't read {backup}: {error}; nothing was restored") from error
         except (DBAPIError, *DRIVER_ERRORS) as error:

@@ -1,4 +1,4 @@
-"""Make room for `pg_restore` or an SQLite backup, and notice when a restore hasn't finished.
+"""Make room for `pg_restore` or an SQLite backup, notice when a restore hasn't finished, and keep what was revoked.
 
 `pg_restore --clean` only replaces what is in the dump. Tables that a later version has added would stay, with rows
 about events that no longer exist.
@@ -6,14 +6,20 @@ about events that no longer exist.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 
+import sqlalchemy
 from sqlalchemy import func, literal, select, text
+from sqlalchemy.exc import ProgrammingError
 
 from zkdash.common import StartError
 from zkdash.store import schema
 from zkdash.store.errors import RESTORE_ADVICE
+from zkdash.store.events import take_event_lock
 from zkdash.store.replicas import LEASE_MS, read_clock
+from zkdash.store.revocations import PostgresqlTables, RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD, Connection
 
 TABLES_OF_EVERY_RELEASE = {
@@ -33,9 +39,8 @@ _SELECT_TABLES = text("""
 """)
 _SELECT_SCHEMA_PREFIX = text("SELECT 'zkdash_replaced_' || left(current_schema(), 24) || '_'")
 """Installations may share a database, each in its own schema. A name has at most 63 bytes."""
-_SELECT_LAST_SET_ASIDE = text(
-    "SELECT max(nspname::text) FROM pg_namespace WHERE rtrim(nspname, '0123456789') = :prefix"
-)
+_SELECT_SET_ASIDE = text("SELECT nspname::text FROM pg_namespace WHERE rtrim(nspname, '0123456789') = :prefix")
+_TIME_IN_SCHEMA = "%Y%m%d%H%M%S%f"
 _OWN_TABLES = {*schema.metadata.tables, schema.version.name}
 _TABLES_WITH_INITIAL_ROW = {schema.version.name, schema.compatibility.name, schema.feed_identity.name}
 _RESTORE_LOCK_KEY = "726473701, hashtext(current_schema())"
@@ -102,7 +107,7 @@ async def set_tables_aside(connection: Connection, where: str) -> str:
 
     prefix = await connection.scalar(_SELECT_SCHEMA_PREFIX)
     quote = connection.dialect.identifier_preparer.quote
-    new_schema = quote(f"{prefix}{datetime.now(UTC):%Y%m%d%H%M%S%f}")
+    new_schema = quote(f"{prefix}{datetime.now(UTC):{_TIME_IN_SCHEMA}}")
     await connection.exec_driver_sql(f"CREATE SCHEMA {new_schema}")
     for table in sorted(tables & _OWN_TABLES):
         await connection.exec_driver_sql(f"ALTER TABLE {quote(table)} SET SCHEMA {new_schema}")
@@ -127,11 +132,39 @@ async def _is_any_replica_running(connection: Connection) -> bool:
 async def check_nothing_is_set_aside(connection: Connection, where: str) -> None:
     """Raise StartError if a database without tables is waiting for a restore."""
     prefix = await connection.scalar(_SELECT_SCHEMA_PREFIX)
-    if kept_in := await connection.scalar(_SELECT_LAST_SET_ASIDE, {"prefix": prefix}):
+    if kept_in := max(await connection.scalars(_SELECT_SET_ASIDE, {"prefix": prefix}), default=""):
         raise StartError(
             f"can't open {where}: its tables were moved to the schema {kept_in}, and no backup has been restored; "
             "run pg_restore or zkdash restore FILE, or rename that schema to start without data"
         )
+
+
+async def keep_revocations_of_set_aside(connection: Connection) -> RestoredAccess | None:
+    """Revoke and end what the tables that were set aside have. None if zkdash has run since, or there are none."""
+    prefix = await connection.scalar(_SELECT_SCHEMA_PREFIX)
+    names = (await connection.scalars(_SELECT_SET_ASIDE, {"prefix": prefix})).all()
+    alive_at: int = await connection.scalar(select(func.max(schema.runs.c.alive_at))) or 0
+    name_at_last_run = f"{prefix}{datetime.fromtimestamp(alive_at / 1000, UTC):{_TIME_IN_SCHEMA}}"
+
+    pending = [name for name in names if name > name_at_last_run]  # several, if the wrong dump was restored first
+    if not pending:
+        return None
+    await take_event_lock(connection)  # replicas may start at once
+    return await connection.run_sync(_keep_revocations_of, pending)
+
+
+def _keep_revocations_of(connection: sqlalchemy.Connection, schemas: Iterable[str]) -> RestoredAccess:
+    """The tables on which zkdash ran last have the last word. Of equal ones, those that were set aside first have."""
+    quote = connection.dialect.identifier_preparer.quote
+    replaced = [PostgresqlTables(connection, f"{quote(name)}.") for name in sorted(schemas, reverse=True)]
+    reports = [keep_revocations(PostgresqlTables(connection), each) for each in sorted(replaced, key=_read_last_run)]
+    return reports[-1]
+
+
+def _read_last_run(tables: PostgresqlTables) -> int:
+    with suppress(ProgrammingError):  # they may have been moved back
+        return int(tables.read("runs", "max(alive_at) AS at")[0]["at"] or 0)
+    return 0
 
 
 async def check_tables_are_complete(connection: Connection, where: str) -> None:

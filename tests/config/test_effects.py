@@ -19,6 +19,10 @@ from zkdash.znodes.masking.rules import compile_rules
 CLUSTERS = "[zookeeper:prod]\nservers = zk1\n[zookeeper:dev]\nservers = zk2\n"
 PROXY = "[access] | sign_in = proxy | proxy_addresses = 127.0.0.1"
 GRANT = f"{PROXY} | [grant:g]"
+GOOGLE = (
+    "[web] | public_url = https://zk.example.com | [access] | sign_in = oidc | issuer = https://accounts.google.com"
+    " | client_id = zkdash | [grant:g]"
+)
 DENIAL = f"{PROXY} | [grant:all] | users = * | [grant:no] | role = none"
 ROUTE = "[alert:team] | url = http://hooks.example.com/a"
 CHAT = "[alert:chat] | url = http://hooks.example.com/b"
@@ -51,7 +55,23 @@ def load(tmp_path):
         (f"{USUAL}, last_name, cardNumber", ["last_name", "user.last_name", "shop.cardNumber"], ["secret_name"]),
         (f"{USUAL}, !db.auth, !psk", ["auth"], ["db.auth", "psk"]),
         (USUAL.replace(" *token,", ""), ["password"], ["page_token"]),
-        ("!*", [], ["password"]),
+        ("!*", [], ["password", "passwort"]),
+        ("", ["password"], ["name"]),
+        ("*password*, pin", ["pin", "password_file", "client_secret"], ["name"]),
+        (
+            USUAL,
+            ["API_KEY_SHOP", "tokenValue", "Passwort", "senha", "数据库密码", "ПАРОЛЬ"],
+            ["api_key_name", "resenha"],
+        ),
+        (USUAL, ["db.contraseña", "motDePasse", "पासवर्ड", "كلمة_المرور", "パスワード", "비밀번호"], ["apiVersion"]),
+        ("pin", ["apiKeyShop", "heslo"], ["token_type"]),
+        ("!passwort", ["kennwort"], ["passwort"]),
+        (
+            "pin, cardNumber, !*token | FILE[masking] | fields = iban",
+            ["pin", "card_number", "iban", "a_token"],
+            ["name"],
+        ),
+        (f"{USUAL} | FILE[masking] | fields = iban", ["iban", "password"], ["password_file"]),
         (
             "cardNumber",
             ["cardNumber", "cardnumber", "card_number", "CARD-NUMBER", "shop.card_number"],
@@ -80,6 +100,9 @@ def test_own_fields_add_to_the_usual_ones_unless_they_are_an_edited_copy(load, f
         ("/tenants/*/billing", ["/tenants/a/billing/card"], ["/tenants/a/billings"]),
         ("/vault/*", ["/vault/a/b"], ["/vault"]),
         ("/", ["/", "/a/b"], []),
+        ("/vault | FILE[masking] | paths = /cards | FILE[masking] | paths =", ["/vault/db", "/cards"], ["/a"]),
+        (f"/kafka/a/* | {KAFKA}", ["/a/b", "/kafka/a/b"], ["/a", "/b"]),
+        (f"`/kafka/a` | {KAFKA}", ["/kafka/a"], ["/a"]),
     ],
 )
 def test_masked_path_includes_its_subtree(load, paths, masked, readable):
@@ -114,6 +137,14 @@ def test_another_spelling_hides_more_but_never_less():
     [
         ("users = *, !eve", ["ada:"], ["eve:", "EVE:ops"]),
         ("users = *, !ext-*, ext-bob", ["ada:", "ext-bob:"], ["ext-eve:"]),
+        ("users = *, -eve", ["ada:"], ["eve:"]),
+        ("users = * except eve, fay", ["ada:"], ["eve:", "fay:"]),
+        ("users = *, ! eve", ["ada:"], ["eve:"]),
+        ("users = ada, `-eve`, `not`, bob", ["ada:", "-eve:", "not:", "bob:"], ["eve:"]),
+        ('groups = staff, !"Ext Staff"', ["ada:staff"], ["eve:staff,Ext Staff"]),
+        ("users = *, bob | groups = staff", ["ada:staff", "bob:"], ["eve:sales"]),
+        ("users = * | groups = *", ["ada:", "bob:ops"], []),
+        ("groups = *", ["ada:ops"], ["bob:"]),
         ("groups = ops | users = !eve", ["ada:ops"], ["eve:ops", "bob:"]),
         ("users = * | groups = !ext", ["ada:ops", "ada:ex-ext"], ["eve:ext", "eve:ops;ext", "eve:CN=ext,DC=corp"]),
         ('groups = staff, "!Ext Staff"', ["ada:staff"], ["eve:staff,Ext Staff"]),
@@ -152,6 +183,76 @@ def test_denial_has_no_exceptions(load):
     effect = load(f"{DENIAL} | users = *, !ada")
     assert not effect.lets_read("eve")
     assert not effect.lets_read("ada")
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_denied"), [("groups = *", True), ("groups = !ops", True), ("groups = `!ops`", False)]
+)
+def test_doubtful_denial_covers_those_without_groups(load, lines, is_denied):
+    assert load(f"{DENIAL} | {lines}").denies("bob") == is_denied
+
+
+def test_excepted_path_takes_the_access_of_the_path_above_it(load):
+    effect = load(f"{GRANT} | users = * | paths = /a, /b |   !/a/keys | {VIEW} | paths = /a |   !/a/keys")
+    assert [effect.lets_read("eve", path=path) for path in ("/a/keys", "/b")] == [False, True]
+    assert "/a" not in effect.config.sharing.views[0].paths
+
+
+def test_denial_covers_other_capitals_unless_a_cluster_has_its_own(load):
+    effect = load(f"{DENIAL} | users = * | clusters = Prod")
+    assert (effect.lets_read("eve"), effect.lets_read("eve", cluster="dev"), effect.config.warnings) == (
+        False,
+        True,
+        (),
+    )
+    assert load(f"{CLUSTERS}[zookeeper:Prod] | servers = zk3 | {DENIAL} | users = * | clusters = Prod").lets_read("eve")
+
+
+def test_denied_path_that_begins_with_that_of_a_cluster_is_only_read_anew_there(load):
+    effect = load(f"{CLUSTERS}{KAFKA} | {DENIAL} | users = eve | paths = /kafka/config")
+    asked = [
+        ("eve", "kafka", "/config"),
+        ("eve", "prod", "/kafka/config"),
+        ("eve", "prod", "/config"),
+        ("ada", "kafka", "/config"),
+    ]
+    assert [effect.lets_read(user, "", cluster, path) for user, cluster, path in asked] == [False, False, True, True]
+    assert effect.config.warnings == ()
+
+
+@pytest.mark.parametrize(("users", "is_admitted"), [("*", False), ("*@*", False), ("*@example.com", True)])
+def test_star_admits_nobody_where_anybody_gets_an_account(load, users, is_admitted):
+    assert load(f"{GOOGLE} | users = {users}").lets_read("eve@example.com") == is_admitted
+    assert load(f"{GOOGLE.replace('accounts.google', 'sso.example')} | users = {users}").lets_read("eve@example.com")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_warned"),
+    [
+        (f"{GOOGLE} | users = * | role = admin", True),
+        (f"{GOOGLE} | users = *, ada@example.com | role = admin", False),
+        (f"{DENIAL} | groups = * | clusters = prod | [grant:admins] | users = ada | role = admin", True),
+        (f"{DENIAL} | groups = * | paths = /a | [grant:admins] | users = ada | role = admin", False),
+    ],
+)
+def test_start_says_how_to_get_an_admin_if_a_doubtful_line_leaves_none(load, text, is_warned):
+    assert any("nobody is an admin" in warning for warning in load(text).config.warnings) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("denied", "clusters", "shown"),
+    [
+        ("prod", "*", ["dev"]),
+        ("prod", "prod, dev", ["prod", "dev"]),
+        ("prod, dev", "*, dev", ["dev"]),
+        ("*", "*", ["prod", "dev"]),
+    ],
+)
+def test_view_of_all_clusters_hides_those_that_are_denied_to_some_people(load, denied, clusters, shown):
+    effect = load(f"{DENIAL} | groups = ext | clusters = {denied} | {VIEW.removesuffix('*')}{clusters}")
+    assert effect.list_clusters_of_view() == shown
+    assert ("[view:v] hides prod," in describe(effect.config)) == ("prod" not in shown)
+    assert effect.config.warnings == ()
 
 
 def test_admins_hear_of_missing_groups_if_a_grant_excepts_one(load):
@@ -234,28 +335,16 @@ LOSSES = [
     (f"{GRANT} | users = *, !eve | FILE[grant:g] | users = *", "replaces", ["FILE[grant:g]>FILE[grant:h]"]),
     ("[masking] | paths = /a, !/a/b", "! makes no exception", [", !/a/b>"]),
     (f"{DENIAL} | users = * | paths = /a, !/a/b", "should be denied", [", !/a/b>"]),
-    (f"{GRANT} | users = *, -eve", "leaves nobody out", ["-eve>!eve", "-eve>`-eve`"]),
-    (f"{GRANT} | users = * except eve", "leaves nobody out", [" except eve>, !eve"]),
-    (f"{GRANT} | users = *, `! eve`", "leaves nobody out", ["`! eve`>!eve"]),
     (f"{GRANT} | users = *, !uid=b,dc=c", "between backticks", ["!uid=b,dc=c>`!uid=b,dc=c`"]),
     (f"{ROUTE} | severity = warning", "write on = WARNING,", ["= warning>="]),
     (f"{ROUTE} | on = LOST, WARNING | severity = warning", "filters out", ["= warning>= warning, critical"]),
     (f"{ROUTE} | on = LOST | [rule:r] | path = /a | severity = critical", "add znode", ["= critical>= warning"]),
-    ("[masking] | paths = /a | FILE[masking] | paths = /b", "replaces the list", ["= /b>= /a, /b"]),
-    ("[masking] | fields =", "not even passwords", ["fields =>fields = !*", "fields =>"]),
-    ("[masking] | fields = *password*, pin", "*passwd*, *passphrase* and", ["*password*, >"]),
-    (f"{KAFKA} | [masking] | paths = /kafka/a/*", "add /a/*,", ["/a/*>/a/*, /a/*", "/kafka/a/*>`/kafka/a/*`"]),
-    (f"{KAFKA} | {DENIAL} | users = * | paths = /kafka/a", "add /a,", ["/a>/a, /a", "/kafka/a>`/kafka/a`"]),
-    (f"{KAFKA} | [zookeeper:all] | servers = zk1 | [masking] | paths = /kafka/a", "in kafka", ["/a>/a, /a"]),
     (f"{GRANT} | users = * | paths = /, !/secrets", "! doesn't hide", [", !/secrets>"]),
-    (
-        f"{DENIAL} | groups = ext | clusters = prod | {VIEW}",
-        "anybody with its link sees prod,",
-        ["clusters = *>clusters = dev", "clusters = *>clusters = dev, prod", "groups = ext>users = *"],
-    ),
+    (f"{KAFKA} | [masking] | paths = /kafka", "all values are masked", ["= /kafka>= `/kafka`", "= /kafka>= /a"]),
+    (f"{GOOGLE} | users = *", "anybody can get an account", ["= *>= *@example.com"]),
     (f"{VIEW} | paths = /a |   !/a/keys", "! doesn't hide", ["!/a/keys>`/!`"]),
     (f"{DENIAL} | groups = !ops", "no exceptions", ["!ops>sales", "!ops>`!ops`"]),
-    (f"{GRANT} | users = * | groups = ops", "people outside ops", ["users = * | >", " | groups = ops>"]),
+    (f"{GRANT} | users = * | groups = ops", "only admits those in ops", ["users = * | >", " | groups = ops>"]),
     (f"{GRANT} | users = !eve", "admit nobody", ["!eve>*, !eve"]),
     (f"{GRANT} | groups = OU=a,DC=b", "write `OU=a`, which matches", ["OU=a,DC=b>`OU=a`"]),
     (f"{GRANT} | groups = CN=*,OU=a,DC=b", "CN=* admits everybody", ["CN=*,OU=a,DC=b>CN=ops"]),

@@ -33,6 +33,7 @@ from zkdash.config.clusters import (
 )
 from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_records
 from zkdash.config.displaced import add_displaced_clusters, restore_section_of_unnamed
+from zkdash.config.doubtful_lines import protect_access, protect_masks
 from zkdash.config.effects import warn_of_lost_protection
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
@@ -253,6 +254,8 @@ def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, run
     warn_of_unusable_ca_variables(document, environ, has_routes=bool(config.alerts))
     return replace(
         config,
+        access=protect_access(document, config.access, clusters),
+        masking=protect_masks(document, config.masking, clusters),
         clusters=resolve_srv_records(restore_section_of_unnamed(document, clusters), inputs.dns),
         warnings=tuple(dict.fromkeys(map(str, document.warnings))),
         warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),

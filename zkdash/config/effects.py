@@ -5,14 +5,11 @@ Nothing here changes a value, or decides: it asks what decides at run time. Each
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from zkdash.common.events import Severity
 from zkdash.common.globs import list_exceptions
-from zkdash.common.paths import is_within
-from zkdash.common.selectors import ALL
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
 from zkdash.config.access import GRANT_PREFIX, GrantConfig
@@ -21,9 +18,8 @@ from zkdash.config.clusters import (
     DEFAULTS,
     ClusterConfig,
 )
-from zkdash.config.grammar import always_begins_item, split_items, write_item
+from zkdash.config.grammar import is_verbatim
 from zkdash.config.ini import Document
-from zkdash.config.masking import DEFAULT_FIELDS, MASKING_LIST_TYPES, PASSWORD_FIELDS
 from zkdash.config.route_words import ANY_RULE, WORDS_BY_SEVERITY
 from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, rule_options
 
@@ -34,7 +30,6 @@ _MAX_NAMED_CLUSTERS = 5
 _KEYS_THAT_TELL_SECTIONS_APART = frozenset(
     {"servers", "url", "url_file", "command", "users", "groups", "clusters", "path", "paths"}
 )
-_LIKE_AN_EXCEPTION = re.compile(r"!(?:[\s`\"'].*)?|-.+|not|except")
 
 
 class Finding(NamedTuple):
@@ -81,11 +76,7 @@ def list_users_of_grant(config: Config, grant: GrantConfig) -> list[str]:
 def warn_of_lost_protection(document: Document, config: Config) -> None:
     for find in (
         _find_merged_sections,
-        _find_unmasked_fields,
-        _find_grants_for_others,
-        _find_misspelt_exceptions,
-        _find_paths_above_cluster,
-        _find_views_of_denied_clusters,
+        _find_grants_for_nobody,
         _find_routes_without_the_worst,
         _find_severities_without_trigger,
         _find_unsent_znode_rules,
@@ -107,10 +98,7 @@ def _find_merged_sections(document: Document, _config: Config) -> Iterator[Findi
         is_named = ":" in section or section == DEFAULTS
         is_weighty = key == "servers" or section.startswith(GRANT_PREFIX)
         is_surprising = (document.location(section, key) if is_weighty else place).file in included_files
-        if section == "masking" and key in (*MASKING_LIST_TYPES, "expressions"):
-            advice = f"this replaces the list in {place}, which no longer masks anything: write a single list"
-            yield Finding(section, key, advice, is_secret=key == "expressions")
-        elif is_named and key in _KEYS_THAT_TELL_SECTIONS_APART and is_surprising:
+        if is_named and key in _KEYS_THAT_TELL_SECTIONS_APART and is_surprising:
             advice = f"both files' sections are merged, so this replaces {place}: rename one, or remove that line"
             yield Finding(section, key, advice, is_secret=key in ("url", "command"))
 
@@ -122,122 +110,16 @@ def _find_merged_sections(document: Document, _config: Config) -> Iterator[Findi
             yield Finding(section, "users", advice)
 
 
-# Who gets in, and what is hidden
+# Who gets in
 
 
-def _find_unmasked_fields(_document: Document, config: Config) -> Iterator[Finding]:
-    masking = config.masking
-    if not masking.enabled or masking.inherited_fields:
-        return
-    usual = [pattern for pattern in DEFAULT_FIELDS if not pattern.startswith("!")]
-    missing = [pattern for pattern in usual if pattern not in masking.fields]
-    if not masking.fields:
-        yield Finding("masking", "fields", "not even passwords are masked: remove this line, or write !* to mask none")
-    elif len(missing) > len(usual) / 2:  # too short for an edited copy
-        advice = (
-            f"with {PASSWORD_FIELDS}, this replaces the default list, so {listed(missing, 3)} aren't masked: "
-            f"leave out {PASSWORD_FIELDS}, and your names add to that list"
-        )
-        yield Finding("masking", "fields", advice)
-
-
-def _find_grants_for_others(document: Document, config: Config) -> Iterator[Finding]:
-    """Find grants that apply to other people than they seem to."""
+def _find_grants_for_nobody(document: Document, config: Config) -> Iterator[Finding]:
     for grant in config.access.grants:
         section = GRANT_PREFIX + grant.name
-        if grant.role == "none":
-            for key, names in (("users", grant.users), ("groups", grant.groups)):
-                if any(_is_exception(document, section, key, name) for name in names):
-                    advice = "a denial has no exceptions: list whom it denies. Put a name with a ! between backticks"
-                    yield Finding(section, key, advice)
-        elif "*" in grant.users and (groups := [group for group in grant.groups if not group.startswith("!")]):
-            advice = (
-                f"* is everybody, so people outside {listed(groups)} get this role too: remove the *. "
-                f"If everybody is meant, remove {listed(groups)} from groups"
-            )
-            yield Finding(section, "users", advice)
-        elif not grant.groups and all(_is_exception(document, section, "users", name) for name in grant.users):
+        text = document.section(section).get("users") or ""
+        has_only_exceptions = all(name.startswith("!") and not is_verbatim(text, name) for name in grant.users)
+        if grant.role != "none" and not grant.groups and has_only_exceptions:
             yield Finding(section, "users", "exceptions alone admit nobody: list who gets in before them")
-
-
-def _find_misspelt_exceptions(document: Document, config: Config) -> Iterator[Finding]:
-    for grant in config.access.grants:
-        section = GRANT_PREFIX + grant.name
-        for key, names in (("users", grant.users), ("groups", grant.groups)):
-            for name in filter(_LIKE_AN_EXCEPTION.fullmatch, names if grant.role != "none" else ()):
-                if name.startswith("!") or not _is_verbatim(document, section, key, name):
-                    yield Finding(section, key, 'this leaves nobody out: write an exception as !eve or "!Ext Staff"')
-
-
-def _find_paths_above_cluster(document: Document, config: Config) -> Iterator[Finding]:
-    """Find masks and denials whose paths begin with their cluster's own, so that they hide nothing."""
-    masking = config.masking
-    for path, cluster, inner_path in _list_paths_above_cluster(masking.paths, config.clusters):
-        is_masked = inner_path in masking.paths or masking.hides_path(inner_path)
-        if masking.enabled and not is_masked and not _is_verbatim(document, "masking", "paths", path):
-            yield Finding("masking", "paths", _advise_on_path(path, cluster, inner_path))
-
-    for grant in config.access.grants:
-        section = GRANT_PREFIX + grant.name
-        clusters = [cluster for cluster in config.clusters if grant.role == "none" and grant.covers(cluster.identity)]
-        for path, cluster, inner_path in _list_paths_above_cluster(grant.paths, clusters):
-            is_denied = any(is_within(inner_path, denied) for denied in grant.paths)
-            if not is_denied and not _is_verbatim(document, section, "paths", path):
-                yield Finding(section, "paths", _advise_on_path(path, cluster, inner_path))
-
-
-def _list_paths_above_cluster(
-    paths: Iterable[str], clusters: Sequence[ClusterConfig]
-) -> Iterator[tuple[str, ClusterConfig, str]]:
-    """Yield each such path, its first cluster, and how that spells it. One for an unrelated ensemble is left out."""
-    ensembles_with_root = [set(cluster.servers) for cluster in clusters if cluster.path == "/"]
-    with_own_path = [
-        cluster
-        for cluster in clusters
-        if cluster.path != "/" and (not ensembles_with_root or set(cluster.servers) in ensembles_with_root)
-    ]
-    for path in paths:
-        if cluster := next((each for each in with_own_path if is_within(path, each.path)), None):
-            yield path, cluster, path.removeprefix(cluster.path) or "/"
-
-
-def _advise_on_path(path: str, cluster: ClusterConfig, inner_path: str) -> str:
-    return (
-        f"in {cluster.name}, paths begin below {cluster.path}, so this hides {cluster.path}{path}: "
-        f"add {write_item(inner_path)}, or put {path} between backticks if that's intended"
-    )
-
-
-def _find_views_of_denied_clusters(_document: Document, config: Config) -> Iterator[Finding]:
-    """Find views of all clusters, although some are denied to some people. Whoever selects clusters has chosen them."""
-    denials = [grant for grant in config.access.grants if grant.role == "none" and "/" in grant.paths]
-    for_everybody = [grant for grant in denials if "*" in (*grant.users, *grant.groups)]
-    of_some_clusters = [grant for grant in denials if grant.clusters != ALL]
-
-    for view in config.sharing.views:
-        if view.clusters != ALL:
-            continue
-        names = []
-        for cluster in config.clusters:
-            is_hidden = any(grant.covers(cluster.identity) for grant in for_everybody)
-            if not is_hidden and any(grant.covers(cluster.identity) for grant in of_some_clusters):
-                names.append(cluster.name)
-        if names:
-            advice = (
-                f"anybody with its link sees {listed(names, _MAX_NAMED_CLUSTERS)}, in spite of a denial: "
-                "instead of *, list the names or tags of the clusters to show"
-            )
-            yield Finding(view.section, "clusters", advice)
-
-
-def _is_exception(document: Document, section: str, key: str, name: str) -> bool:
-    return name.startswith("!") and not _is_verbatim(document, section, key, name)
-
-
-def _is_verbatim(document: Document, section: str, key: str, item: str) -> bool:
-    """Return whether a name or a path is between backticks. /a/ is also read as /a and /a/*."""
-    written = split_items(document.section(section).get(key) or "", always_begins_item)
-    return any(each.is_verbatim and each.text.strip("/*") == item.strip("/*") for each in written)
 
 
 # What reaches which route

@@ -76,6 +76,8 @@ class Document:
     """Where options were set before a later file left out some of their words."""
     replaced_sections: list[ReplacedSection] = field(default_factory=list, repr=False)
     """Named clusters as they were before a later file gave them servers."""
+    replaced_masks: list[ReplacedSection] = field(default_factory=list, repr=False)
+    """Each option of [masking] that a later file has set again."""
     displaced_sections: list[str] = field(default_factory=list)
     """The sections that displaced.py has added."""
     sign_in_files: tuple[Path, ...] = ()
@@ -143,7 +145,7 @@ class Document:
 
 @dataclass(frozen=True, slots=True)
 class ReplacedSection:
-    """A cluster's options with their locations. `place` has its servers, and `replaced_at` what displaces them."""
+    """Options with their locations. `place` has the servers or a mask, and `replaced_at` what displaces that."""
 
     section: str
     settings: dict[str, str | None] = field(repr=False)
@@ -223,7 +225,7 @@ def read(
 
     for section, key in _list_options(document):
         _clean_option(document, section, key, forms_by_section[section])
-    for replaced in document.replaced_sections:
+    for replaced in (*document.replaced_sections, *document.replaced_masks):
         _expand_replaced_section(document, replaced, environ, forms_by_section[replaced.section])
 
     expanded = {}
@@ -521,11 +523,17 @@ class _FileParser:
 
     def _set_option(self, section: str, key: str, text: str) -> None:
         document = self._document
+        location = SourceLocation(self._file, self._first_line_numbers[section, key])
+        if section == "masking" and (earlier_mask := document.section(section).get(key)):
+            earlier_at = document.location(section, key)
+            replaced = ReplacedSection(section, {key: earlier_mask}, {key: earlier_at}, earlier_at, location)
+            document.replaced_masks.append(replaced)
+
         earlier_text = remove_doubtful_comments(document.section(section).get(key) or "")
         if not set(_WORD.findall(earlier_text)) <= set(_WORD.findall(text)):
             document.replaced_locations[section, key] = document.location(section, key)
         document.values[section][key] = text
-        document.locations[section, key] = SourceLocation(self._file, self._first_line_numbers[section, key])
+        document.locations[section, key] = location
 
     def _parse_line(self, line: str) -> None:
         text = line.strip()

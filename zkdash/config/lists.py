@@ -28,8 +28,9 @@ def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) 
         items = list_type.format_items(line.items_if_granting) or "nothing"
         if _has_excepted_path(list_type, line):
             advice = (
-                "! doesn't hide a path: list only the paths that may be seen. A grant with role = none hides one from "
-                "those who sign in. Put a path with a ! between backticks"
+                "! doesn't hide just one path, so the path above it gives no access: list only the paths that may be "
+                "seen. A grant with role = none hides one from those who sign in. "
+                "Put a path with a ! between backticks"
             )
             _warn_of_line(reader, key, line, advice)
         elif line.has_unquoted_ldap_name and key == "users":

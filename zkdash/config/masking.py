@@ -25,9 +25,10 @@ _check_json_path = matching(
     "write JSON paths such as $.database.user, $..pin or $.users[*].name",
 )
 _MAX_PATH_CHARS = 1000
-DEFAULT_FIELDS = tuple(read_toml(__file__, "masking.toml")["fields"])
-PASSWORD_FIELDS = "*password*"  # noqa: S105  # a pattern of names
-"""A list with this pattern is taken for an edited copy of the default one."""
+_LISTS = read_toml(__file__, "masking.toml")
+DEFAULT_FIELDS = tuple(_LISTS["fields"])
+FURTHER_FIELDS = tuple(_LISTS["further_fields"])
+_DEFAULT_SECRETS = frozenset(pattern for pattern in DEFAULT_FIELDS if not pattern.startswith("!"))
 
 
 def _parse_field(item: Item) -> str:
@@ -126,8 +127,8 @@ class MaskingConfig:
     fields: tuple[str, ...] = option("fields", ", ".join(DEFAULT_FIELDS), _parse_fields, form=Form.NAMES)
     """Fields whose values are hidden in JSON, YAML, XML, properties and other text: patterns with * and ?, separated by
     commas, ignoring case. camelCase and kebab-case are treated as snake_case, a.b.c also matches c, and plurals match,
-    too. Fields that match a pattern after ! stay readable. Your list adds to this one, or replaces it if it has
-    *password*."""
+    too. Fields that match a pattern after ! stay readable. Your list adds to this one, unless it's an edited copy
+    of it. API keys, values of tokens and the word for password in other languages are hidden besides."""
     json_paths: tuple[str, ...] = option(
         "json_paths", "", partial(parse_restricting_list, MASKING_LIST_TYPES["json_paths"]), form=Form.NAMES
     )
@@ -148,9 +149,16 @@ class MaskingConfig:
     """The configured `fields` with their capitals, which separate the words of camelCase. Not in the repr either."""
 
     @property
+    def replaces_default_fields(self) -> bool:
+        """Whether `fields` is the default list, or an edited copy that has kept at least half of it."""
+        return (
+            "*password*" in self.fields and len(_DEFAULT_SECRETS.intersection(self.fields)) >= len(_DEFAULT_SECRETS) / 2
+        )
+
+    @property
     def inherited_fields(self) -> tuple[str, ...]:
-        """The default fields, which apply besides `fields`, unless that is an edited or emptied copy of them."""
-        return DEFAULT_FIELDS if self.fields and PASSWORD_FIELDS not in self.fields else ()
+        """The patterns that apply besides `fields`, unless that has an exception for a name."""
+        return FURTHER_FIELDS if self.replaces_default_fields else (*DEFAULT_FIELDS, *FURTHER_FIELDS)
 
     def hides_path(self, path: str) -> bool:
         """Return whether `paths` hide all data of a znode."""
@@ -171,7 +179,33 @@ def path_pattern_to_regex(pattern: str) -> str:
 
 
 def read_masking(document: Document) -> MaskingConfig:
-    """Read the masks, which cover whatever their lines can mean."""
+    """Read the masks of all files. A later list adds to an earlier one, of which only the exceptions end."""
+    config = _read_section(document)
+    for replaced in document.replaced_masks:
+        if not replaced.settings.keys().isdisjoint((*MASKING_LIST_TYPES, "expressions")):
+            earlier = _read_section(Document(values={"masking": dict(replaced.settings)}))
+            config = _add_earlier_masks(config, earlier)
+    return config
+
+
+def _add_earlier_masks(config: MaskingConfig, earlier: MaskingConfig) -> MaskingConfig:
+    as_written = [
+        pattern
+        for pattern in earlier.fields_as_written
+        if not pattern.startswith("!") and pattern.lower() not in config.inherited_fields
+    ]
+    return replace(
+        config,
+        fields=unique([*config.fields, *map(str.lower, as_written)]),
+        fields_as_written=unique([*config.fields_as_written, *as_written]),
+        json_paths=unique([*config.json_paths, *earlier.json_paths]),
+        paths=unique([*config.paths, *earlier.paths]),
+        expressions=unique([*config.expressions, *earlier.expressions]),
+    )
+
+
+def _read_section(document: Document) -> MaskingConfig:
+    """Read masks that cover whatever their lines can mean."""
     reader = SectionReader(document, "masking", options_of(MaskingConfig))
     config = MaskingConfig(**reader.fields(MaskingConfig))
     if reader.is_valid and reader.has("fields"):

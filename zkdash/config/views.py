@@ -11,12 +11,11 @@ from zkdash.common.paths import is_within
 from zkdash.common.selectors import get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
-from zkdash.config.access import GRANT_LIST_TYPES
+from zkdash.config.access import GRANT_LIST_TYPES, parse_granted_paths
 from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
 from zkdash.config.lists import warn_of_unclear_grant
 from zkdash.config.options import SectionReader, option, options_of
-from zkdash.config.readings import parse_list_that_grants_access
 
 VIEW_PREFIX = "view:"
 _SECRET = re.compile(r"[A-Za-z0-9_-]{32,200}")
@@ -47,7 +46,7 @@ def _looks_random(text: str) -> bool:
 
 
 def _parse_paths(text: str) -> tuple[str, ...]:
-    return parse_list_that_grants_access(GRANT_LIST_TYPES["paths"], text)
+    return parse_granted_paths(text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +72,16 @@ class ViewConfig:
 
     def shows(self, cluster: ClusterIdentity) -> bool:
         return get_selector(self.clusters).matches_for_access(cluster)
+
+
+def hides_denied_clusters(
+    view_clusters: Collection[str], denied_clusters: Collection[str], denied_paths: Collection[str]
+) -> bool:
+    """Return whether a declared view leaves out what a denial for some people covers, because only its * selects it.
+
+    A denial of all clusters keeps somebody out, and says nothing about any one of them.
+    """
+    return "*" in view_clusters and "/" in denied_paths and "*" not in denied_clusters
 
 
 def list_hidden_subtrees(view_paths: Collection[str], denied_paths: Iterable[str]) -> tuple[str, ...]:

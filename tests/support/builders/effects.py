@@ -8,11 +8,13 @@ from unittest.mock import MagicMock
 
 from zkdash.access.groups import read_groups_header
 from zkdash.access.service import AccessService
+from zkdash.access.sharing import TeamScope
 from zkdash.alerts import silences
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.planner import route_matches_incident
 from zkdash.common.events import Cause, Severity
 from zkdash.features.alerts import rule_list
+from zkdash.features.sharing import owners
 from zkdash.rules.catalog import incident_types
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import compile_rules
@@ -38,6 +40,16 @@ class Effect:
     def denies(self, user, group="", cluster="prod", path="/"):
         grants = self._access.permissions(user, (group,) if group else ()).grants
         return any(grant.is_denial and grant.covers(cluster, path) for grant in grants)
+
+    def list_clusters_of_view(self):
+        (view,) = self.config.sharing.views
+        dashboard = SimpleNamespace(access=self._access, config=self.config)
+        permissions = owners._get_declared_permissions(dashboard, TeamScope(patterns=view.clusters, paths=view.paths))
+        return [
+            each.name
+            for each in self.config.clusters
+            if view.shows(each.identity) and permissions.sees_cluster(each.name)
+        ]
 
     def list_routes(self, rule, subject=""):
         """Return the routes that get a critical alert of the first cluster while all silences are active."""

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from zkdash.access.link_limits import Limit, apply_limit, record_grants
-from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Role, Scope, covers
+from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role, Scope, covers
 from zkdash.access.removed_clusters import leave_out_unconfirmed
 from zkdash.access.sharing import ShareLink, TeamScope
+from zkdash.common.selectors import is_plain_name
 from zkdash.common.tags import ClusterIdentity
-from zkdash.config.views import list_hidden_subtrees
+from zkdash.config.views import hides_denied_clusters, list_hidden_subtrees
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard
 
@@ -27,15 +28,23 @@ def get_link_permissions(dashboard: Dashboard, share: ShareLink) -> Permissions:
 
 
 def _get_declared_permissions(dashboard: Dashboard, scope: TeamScope) -> Permissions:
-    """Denials for everybody apply as they are, and others to the subtrees that the view doesn't list."""
+    """Denials for everybody apply as they are, and others to the clusters and subtrees that the view doesn't list."""
     everybody = dashboard.access.permissions("*", ("*",))
     denials = set()
     for denial in dashboard.access.list_denials():
         if denial in everybody.grants:
             denials.add(denial)
+        elif hides_denied_clusters(scope.patterns, denial.clusters, denial.paths):
+            denials.add(_spare_named_clusters(dashboard, denial, scope.patterns))
         elif hidden_paths := list_hidden_subtrees(scope.paths, denial.paths):
             denials.add(replace(denial, paths=hidden_paths))
     return Permissions(OPERATOR_OF_ALL.grants | denials)
+
+
+def _spare_named_clusters(dashboard: Dashboard, denial: Grant, patterns: Collection[str]) -> Grant:
+    if not any(map(is_plain_name, patterns)):
+        return denial
+    return denial.narrow_to(cluster.name for cluster in dashboard.config.clusters if cluster.name not in patterns)
 
 
 def apply_limits(dashboard: Dashboard, permissions: Permissions, limits: Iterable[Limit]) -> Permissions:

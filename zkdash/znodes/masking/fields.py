@@ -209,9 +209,17 @@ def extract_prefix(name: str) -> str:
     return _to_snake_case(name).rpartition("_")[0]
 
 
-def find_longest_word(pattern: str) -> str:
-    """Return the longest word that every matching name contains; "" if there is none."""
-    return max(re.findall(r"[^\W_]+", pattern), key=len, default="")
+def choose_keywords(patterns: Iterable[str]) -> list[str]:
+    """Return words of which each secret name contains one: the longest of its pattern, or "" if that has none.
+
+    Among equally long ones, one that is needed anyway wins: "api" would be found in many harmless values.
+    """
+    keywords: set[str] = set()
+    for pattern in patterns:
+        if not pattern.startswith("!"):
+            words = re.findall(r"[^\W_]+", pattern)
+            keywords.add(max(words, key=lambda word: (len(word), word in keywords), default=""))
+    return sorted(keywords)
 
 
 def spell_for_binary_search(pattern: str) -> Iterator[str]:

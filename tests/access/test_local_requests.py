@@ -1,4 +1,4 @@
-"""Who may save: admins without a denial, and without sign-in only a browser on this machine."""
+"""Who may save: admins without a denial, and without sign-in only the browser of zkdash's own user."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from zkdash.config.saved import Saved
 from zkdash.config.web import WebConfig
 
 ADMIN, OPERATOR = (Grant("yes", role, users=("*",)) for role in (Role.ADMIN, Role.OPERATOR))
+OWN_USER = Person(runs_zkdash=True)
 DENIAL = Grant("no", None, users=("*",), paths=("/vault",))
 
 
@@ -63,9 +64,10 @@ def signed_in(*grants, via="basic"):
 @pytest.mark.parametrize(
     ("person", "listen", "headers", "reason"),
     [
-        (ANONYMOUS, "127.0.0.1", {}, ""),
-        (ANONYMOUS, "127.0.0.1", {"Via": "1.1 Caddy"}, "Without sign-in"),
-        (ANONYMOUS, "192.0.2.1", {}, "Without sign-in"),
+        (OWN_USER, "127.0.0.1", {}, ""),
+        (ANONYMOUS, "127.0.0.1", {}, "Without sign-in, only the user who runs zkdash"),
+        (OWN_USER, "127.0.0.1", {"Via": "1.1 Caddy"}, "Without sign-in"),
+        (OWN_USER, "192.0.2.1", {}, "Without sign-in"),
         (ANONYMOUS_VIEWER, "127.0.0.1", {}, "Without sign-in"),
         (signed_in(ADMIN), "192.0.2.1", {"Via": "1.1 Caddy"}, ""),
         (signed_in(ADMIN, via="token"), "127.0.0.1", {}, "Tokens can't"),

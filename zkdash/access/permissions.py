@@ -452,7 +452,8 @@ class Person:
     """The sender of a request. Without sign-in, `name` is empty, and people enter their name themselves.
 
     `via` is how they were identified: "none", "basic", "proxy", "oidc", "token" or "share". `session` is the id of
-    their session or token, which isn't secret.
+    their session or token, which isn't secret. `runs_zkdash` is whether they're zkdash's own user on this machine, or
+    root. That is only looked up without sign-in, and where it matters.
     """
 
     permissions: Permissions = OPERATOR_OF_ALL
@@ -460,6 +461,7 @@ class Person:
     groups: tuple[str, ...] = ()
     via: str = "none"
     session: str = ""
+    runs_zkdash: bool = False
 
     @property
     def role(self) -> Role:

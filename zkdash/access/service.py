@@ -16,7 +16,7 @@ from cachetools import LRUCache
 from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
 from zkdash.access.groups import has_any_group, list_group_names, list_possible_names, read_groups_header
-from zkdash.access.local_requests import is_direct_and_local
+from zkdash.access.local_requests import is_direct_and_local, is_from_own_user
 from zkdash.access.missing_groups import MissingGroups
 from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, Refresh, SignIn
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
@@ -388,7 +388,7 @@ class AccessService(Service):
         if via == "token":
             via = self.config.sign_in
         if via == self.config.sign_in == "none":
-            return self.anonymous.permissions
+            return ANONYMOUS.permissions  # also if visitors may only look by now, which is more than a link shows
         current_groups = self.current_groups(user, groups, via)
         return NO_PERMISSIONS if current_groups is None else self.permissions(user, current_groups)
 
@@ -402,12 +402,23 @@ class AccessService(Service):
     async def identify(self, request: web.Request) -> Person | None:
         """Return the person who sent a request, or None if they aren't signed in."""
         if self.config.sign_in == "none":
-            return self.anonymous
+            return await self._identify_without_sign_in(request)
         if secret := _read_bearer_token(request):
             return await self._identify_by_token(secret, request.remote or "")
         if self.config.sign_in == "proxy":
             return await self._identify_by_headers(request)
         return await self._identify_by_cookie(request)
+
+    async def _identify_without_sign_in(self, request: web.Request) -> Person | None:
+        if any(TOKEN_PREFIX in header.lower() for header in request.headers.getall("Authorization", ())):
+            return None  # a proxy may have let it pass, because it expects zkdash to check the token
+
+        config = self._config()
+        shows_own_files = any(folder.is_from_command_line for folder in config.folders)
+        may_save = config.saved.is_writable and self.may_add_clusters(self.anonymous)
+        if (shows_own_files or may_save) and await is_from_own_user(request):
+            return replace(self.anonymous, runs_zkdash=True)
+        return Person(NO_PERMISSIONS) if shows_own_files else self.anonymous
 
     async def _identify_by_token(self, secret: str, address: str) -> Person | None:
         await self.tokens.cache_from_store(secret)
@@ -522,6 +533,8 @@ class AccessService(Service):
         if person.via == "none":
             if not self.may_add_clusters(person) or not is_direct_and_local(request):
                 return "Without sign-in, saving only works if zkdash listens on localhost, and without a proxy."
+            if self._config().saved.is_writable and not person.runs_zkdash:
+                return "Without sign-in, only the user who runs zkdash can save. To let others, run zkdash setup."
         elif person.via == "token":
             return "Tokens can't save clusters or receivers. Sign in, or use the configuration file."
         elif not person.is_admin or not person.permissions.sees_everything:  # a second name would escape a denial

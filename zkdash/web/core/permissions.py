@@ -20,6 +20,7 @@ L = get_logger(__name__)
 PERSON: web.RequestKey[Person | None] = web.RequestKey("person")
 SIGN_IN_MESSAGE = "Sign in to see this."
 NEEDS_TOKEN = "Sign in, or send a valid API token: Authorization: Bearer zkd_…"  # noqa: S105 - an example
+NO_VALID_TOKENS = "Sign-in is off, so no token is valid. Send the request without one, or turn on sign-in."
 PATHS_FOR_PROGRAMS = ("/api/", "/live", "/metrics")
 PATHS_FOR_OUTSIDERS = ("/s/", "/status/", "/static/", "/favicon.", "/healthz", "/readyz")
 """A proxy may open only these to people outside the team, even if zkdash itself has no sign-in."""
@@ -69,6 +70,8 @@ def _log_denial(request: web.Request, person: Person | None, required_role: Requ
 
 def _build_missing_role_error(person: Person | None, required_role: RequiredRole) -> web.HTTPForbidden:
     role = None if person is None else person.permissions.role_anywhere
+    if person is not None and role is None and person.via == "none":
+        return web.HTTPForbidden(text="Only the user who ran zkdash files open can see these files.")
     if required_role is RequiredRole.ADMIN:
         own_role = "you have it on some" if role is Role.ADMIN else _describe_own_role(role)
         return web.HTTPForbidden(text=f"This requires the admin role on all clusters; {own_role}.")
@@ -159,6 +162,8 @@ def cluster_not_found(name: str) -> web.HTTPNotFound:
 def sign_in_required(request: web.Request) -> web.HTTPException:
     """Return a redirect to the sign-in page, or a 401 for htmx and programs."""
     headers = {"WWW-Authenticate": 'Bearer realm="zkdash"'}
+    if request.app[ZKDASH].access.config.sign_in == "none":
+        return web.HTTPUnauthorized(text=NO_VALID_TOKENS, headers=headers)
     if request.headers.get("HX-Request") == "true":
         page_url = urlsplit(request.headers.get("HX-Current-URL", ""))
         headers["HX-Redirect"] = url_for_sign_in(

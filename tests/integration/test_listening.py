@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from kazoo.client import KazooClient
 from kazoo.protocol.serialization import Create, long_struct
-from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import SAMPLES, SESSION_TIMEOUT_S, brief_s, patience_s
@@ -222,6 +222,34 @@ def test_every_change_has_session_client_and_both_values(observe: Callable[..., 
     recording = here.dash.api("/clusters/prod/changes")["recording"]
     assert (recording["by"], recording["paths"], recording["problems"]) == ("transactions", ["/config", "/locks"], [])
     assert recording["server"] == f"127.0.0.1:{here.quorum.leader().quorum_port}"
+
+
+def test_values_that_an_acl_denies_are_recorded_as_unknown(observe: Callable[..., Observed]) -> None:
+    here = observe()
+    here.until_recording()
+    config = f"{here.path}/config"
+    theirs, by_address = [make_digest_acl("hr", "sesame", all=True)], [make_acl("ip", "127.0.0.1", all=True)]
+    with kazoo_client(here.quorum.hosts, auth_data=[("digest", "hr:sesame")]) as hr:
+        hr.create(f"{config}/salaries", b"MARKER", acl=theirs)
+        hr.create(f"{config}/local", b"first", acl=by_address)
+        hr.set_acls(f"{config}/old", theirs)
+        hr.set(f"{config}/old", b"MARKER")
+        here.until_last()
+        here.dash.sigterm()
+        here.dash.start()  # it then knows no ACL
+        hr.set(f"{config}/salaries", b"MARKER")
+        hr.set(f"{config}/local", b"second")
+        recorded = here.until_last()
+
+    assert [(one["operation"], one["path"], one["value"] and one["value"]["data"]) for one in recorded] == [
+        ("create", "/config/salaries", None),
+        ("create", "/config/local", "first"),
+        ("acl", "/config/old", None),
+        ("set", "/config/old", None),
+        ("set", "/config/salaries", None),
+        ("set", "/config/local", "second"),
+    ]
+    assert not any(b"MARKER" in file.read_bytes() for file in here.dash.folder.glob("zkdash.sqlite*"))
 
 
 def test_address_of_a_client_that_leaves_soon_is_recorded(observe: Callable[..., Observed]) -> None:

@@ -135,6 +135,8 @@ class ZnodeWrite(NamedTuple):
     """A write to a znode. `path` is the path on the server; `version` is the new version of the data or the ACL.
 
     `ephemeral` is whether the znode was created as ephemeral, or deleted because its session was closed.
+    `readers` is the new ACL as it was sent, or OPEN_TO_ALL; None if the write doesn't set one.
+    `is_withheld` is whether `value` was removed, because the ACL doesn't let zkdash read it.
     """
 
     kind: WriteKind
@@ -142,6 +144,12 @@ class ZnodeWrite(NamedTuple):
     value: bytes | None = None
     version: int | None = None
     ephemeral: bool = False
+    readers: bytes | None = None
+    is_withheld: bool = False
+
+
+OPEN_TO_ALL = b""
+"""Stands for each ACL that lets anybody read."""
 
 
 class Transaction(NamedTuple):
@@ -639,15 +647,15 @@ def _parse_single_write(kind: int, data: bytes, offset: int) -> ZnodeWrite:
         return ZnodeWrite(WriteKind.SET, path, value=value, version=version)
 
     if kind == _SET_ACL:
-        acl, offset = _read_acl(data, offset)
+        acl, readers, offset = _read_acl(data, offset)
         (version,) = INT.unpack_from(data, offset)
-        return ZnodeWrite(WriteKind.ACL, path, value=acl, version=version)
+        return ZnodeWrite(WriteKind.ACL, path, value=acl, version=version, readers=readers)
 
     if kind in (_CREATE, _CREATE_WITH_STAT, _CREATE_CONTAINER, _CREATE_TTL):
         value, offset = read_bytes(data, offset)
-        _, offset = _read_acl(data, offset)
+        _, readers, offset = _read_acl(data, offset)
         is_ephemeral = kind in (_CREATE, _CREATE_WITH_STAT) and data[offset] == 1
-        return ZnodeWrite(WriteKind.CREATE, path, value=value, version=0, ephemeral=is_ephemeral)
+        return ZnodeWrite(WriteKind.CREATE, path, value=value, version=0, ephemeral=is_ephemeral, readers=readers)
 
     raise InvalidReply(f"a transaction of the unknown type {kind}")
 
@@ -675,8 +683,9 @@ def _read_string(data: bytes, offset: int) -> tuple[str, int]:
     return (text or b"").decode(), offset
 
 
-def _read_acl(data: bytes, offset: int) -> tuple[bytes, int]:
-    """Return an ACL as lines of SCHEME:ID:PERMISSIONS, without password hashes, and the offset after it."""
+def _read_acl(data: bytes, offset: int) -> tuple[bytes, bytes, int]:
+    """Return an ACL as lines of SCHEME:ID:PERMISSIONS without password hashes, as `readers`, and its end."""
+    start = offset
     (count,) = INT.unpack_from(data, offset)
     offset += INT.size
 
@@ -690,4 +699,5 @@ def _read_acl(data: bytes, offset: int) -> tuple[bytes, int]:
             identity = identity.partition(":")[0]
         letters = "".join(letter for bit, letter in enumerate("rwcda") if permissions >> bit & 1)
         lines.append(f"{scheme}:{identity}:{letters}")
-    return "\n".join(lines).encode(), offset
+    is_open = any(line.startswith("world:anyone:r") for line in lines)
+    return "\n".join(lines).encode(), OPEN_TO_ALL if is_open else bytes(data[start:offset]), offset

@@ -15,10 +15,12 @@ import contextlib
 import random
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from kazoo.exceptions import NoAuthError
 
 from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
@@ -35,6 +37,7 @@ from zkdash.features.recorder.changes import (
 from zkdash.features.recorder.frequent import MAX_HELD_BYTES, FrequentChanges
 from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.features.recorder.queries import INITIAL_GAP_START
+from zkdash.features.recorder.readable import ReadableZnodes
 from zkdash.features.recorder.subtree import (
     RETRY_DELAY_S,
     Recorder,
@@ -45,6 +48,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.zookeeper import ClusterUnavailable, paths
+from zkdash.zookeeper.bulk_reads import BulkReads
 from zkdash.zookeeper.crawl import CrawlStopped
 from zkdash.zookeeper.observer import (
     CannotListen,
@@ -120,6 +124,7 @@ class ListeningRecorder(Recorder):
         self._queued_bytes = 0
         self._queue_changed = asyncio.Event()
         self._batch_is_full = asyncio.Event()
+        self._readable = ReadableZnodes()
 
         self._stored_resume_zxid = NO_ZXID
         """The transaction up to which everything is stored; NO_ZXID until the subtrees have been read."""
@@ -168,6 +173,7 @@ class ListeningRecorder(Recorder):
 
         position, znode_rows = await self._run_in_store_with_retries(read_position_and_znodes)
         self._known_znodes = rows_to_known_znodes(znode_rows)
+        self._readable = ReadableZnodes()
         self._clear_queue()
         self._reset_frequent_changes()
 
@@ -350,24 +356,58 @@ class ListeningRecorder(Recorder):
         batch_bytes = 0
         last_zxid = None
         while self._queue:
-            transaction_or_work = self._queue.popleft()
-            if isinstance(transaction_or_work, Transaction):
-                transaction = transaction_or_work
-                self._queued_bytes -= TRANSACTION_OVERHEAD_BYTES + transaction.size
+            if not isinstance(work := self._queue[0], Transaction):
+                self._queue.popleft()
+                # Queued work relies on all earlier changes being stored.
+                await self._save_changes(batch + self._drain_frequent_changes(), last_zxid)
+                await work()
+                batch, batch_bytes = [], 0
+
+            for transaction in await self._readable.withhold_denied(self._take_transactions(), self._ask_if_readable):
                 batch += self._apply_transaction(transaction)
                 batch_bytes += transaction.size
                 last_zxid = transaction.zxid
-                if len(batch) < MAX_BATCH_CHANGES and batch_bytes < MAX_BATCH_BYTES:
-                    continue
-                await self._save_changes(batch, last_zxid)
-            else:
-                # Queued work relies on all earlier changes being stored.
-                await self._save_changes(batch + self._drain_frequent_changes(), last_zxid)
-                await transaction_or_work()
-
-            batch = []
-            batch_bytes = 0
+                if len(batch) >= MAX_BATCH_CHANGES or batch_bytes >= MAX_BATCH_BYTES:
+                    await self._save_changes(batch, last_zxid)
+                    batch, batch_bytes = [], 0
         return batch  # it isn't full, and is left for the caller to save
+
+    def _take_transactions(self) -> list[Transaction]:
+        """Remove up to a batch of them from the start of the queue."""
+        transactions: list[Transaction] = []
+        taken_bytes = 0
+        while self._queue and isinstance(transaction := self._queue[0], Transaction):
+            self._queue.popleft()
+            transactions.append(transaction)
+            taken_bytes += TRANSACTION_OVERHEAD_BYTES + transaction.size
+            if len(transactions) >= MAX_BATCH_CHANGES or taken_bytes >= MAX_BATCH_BYTES:
+                break
+        self._queued_bytes -= taken_bytes
+        return transactions
+
+    async def _ask_if_readable(self, znode_paths: Collection[str]) -> dict[str, bool]:
+        """See `readable.Ask`. Waits until the cluster answers."""
+        while True:
+            try:
+                await fetch_last_zxid(self.container)  # sync: reads must not be older than received transactions
+                reads = BulkReads(self.container, beside_crawls=True, patient=True)
+                answers = await reads.data(list(znode_paths), max_value_bytes=0)
+                await self._wait_until_caught_up()
+                break
+            except ClusterUnavailable, CannotListen:
+                await asyncio.sleep(MIN_RECONNECT_DELAY_S if not self.container.is_connected() else RETRY_DELAY_S)
+
+        changed_paths = self._find_paths_with_queued_acl()
+        return {
+            path: isinstance(answer, tuple)
+            for path, answer in zip(znode_paths, answers, strict=True)
+            if isinstance(answer, tuple | NoAuthError) and path not in changed_paths
+        }
+
+    def _find_paths_with_queued_acl(self) -> set[str]:
+        """Return the znodes that may have been read with a later ACL than that of the transactions being recorded."""
+        writes = (write for transaction in self._iter_queued_transactions() for write in transaction.writes or ())
+        return {write.path for write in writes if write.readers is not None}
 
     def _apply_transaction(self, transaction: Transaction) -> Iterator[ChangeWithData]:
         """Update the known znodes, and yield the changes to store now."""
@@ -391,7 +431,7 @@ class ListeningRecorder(Recorder):
 
         path = write.path
         znode = KnownZnode(transaction.zxid, write.version, change.owner)
-        change_with_data = ChangeWithData(change, write)
+        change_with_data = ChangeWithData(change, None if write.is_withheld else write)
         if write.kind is WriteKind.CREATE and self._frequent_changes.try_hold_creation(path, change_with_data, now):
             self._remember_first_held_zxid(transaction.zxid)
             if path in self._frequent_changes.held_new_paths:  # otherwise it was only counted
@@ -402,7 +442,7 @@ class ListeningRecorder(Recorder):
             self._known_znodes[path] = znode
         if write.kind is WriteKind.SET and not self._frequent_changes.try_admit_write(path, now):
             self._remember_first_held_zxid(transaction.zxid)
-            self._frequent_changes.hold(path, ChangeWithData(self._merge_with_held(change), write), now)
+            self._frequent_changes.hold(path, change_with_data._replace(change=self._merge_with_held(change)), now)
         else:
             yield change_with_data
 
@@ -580,6 +620,7 @@ class ListeningRecorder(Recorder):
 
         gap_start_by_root, newest_recorded_zxid = await self._run_in_store_with_retries(open_gaps)
         self._stored_resume_zxid = NO_ZXID  # recording can't resume anywhere until the subtrees have been read
+        self._readable = ReadableZnodes()
 
         while True:
             try:
@@ -618,6 +659,7 @@ class ListeningRecorder(Recorder):
 
         # Deletions that have been received meanwhile are recorded from their transactions.
         await self._wait_until_caught_up()
+        self._readable.note_readable(reread.read_paths - self._find_paths_with_queued_acl())
         missing_paths = set(reread.missing_paths)
         for transaction in self._iter_queued_transactions():
             missing_paths -= {write.path for write in transaction.writes or () if write.kind is WriteKind.DELETE}

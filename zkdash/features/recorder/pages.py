@@ -388,7 +388,7 @@ def add_difference_or_note(row: ChangeRow) -> ChangeRow:
         return _add_difference(row, old_value=previous.value, new_value=b"", displayed_change=previous)
 
     if not change.was_value_recorded:
-        return replace(row, note="Value unknown: it changed again before zkdash could read it.")
+        return replace(row, note="Value unknown: zkdash may not read it, or it changed again too soon.")
     if previous is not None and change.operation in (Operation.SET, Operation.ACL):
         return _add_difference(row, old_value=previous.value, new_value=change.value, displayed_change=change)
 

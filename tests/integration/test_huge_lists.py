@@ -1,10 +1,13 @@
-"""Pages leave a huge list out until somebody asks for it, and the API doesn't. Here, 30 children are huge."""
+"""Pages, the API and exports leave a huge list out until somebody asks for it. Here, 30 children are huge."""
 
+import json
 import re
 from html import unescape
 from unittest.mock import AsyncMock
 
+import aiohttp
 import pytest
+import yaml
 
 from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.servers.trees import wide
@@ -17,6 +20,9 @@ from tests.support.website.watching import watched
 from zkdash.common.clock import now_ms
 from zkdash.features.recorder.changes import KnownZnode
 from zkdash.features.recorder.subtree import record_differences
+from zkdash.znodes.export import ExportOptions, export
+from zkdash.znodes.huge_lists import HugeListFound
+from zkdash.zookeeper.bulk_reads import BulkReads
 
 pytestmark = pytest.mark.zookeeper
 CHILD = "doc-000029"
@@ -60,7 +66,7 @@ async def test_tree_offers_the_list_with_its_cost_but_not_in_a_team_view(site):
     assert "As listed at" in listed
 
 
-async def test_search_includes_the_list_on_request_and_the_api_always(site):
+async def test_search_includes_the_list_on_request(site):
     async with browser(site, "root") as root:
 
         async def search():
@@ -71,9 +77,6 @@ async def test_search_includes_the_list_on_request_and_the_api_always(site):
         assert "Partly checked" in page
         assert "No matches in what was searched" in page
         assert CHILD not in page
-        api = "/api/v1/clusters/prod"
-        for url in ("/api/v1/search?name=doc", f"{api}/znodes?sort=size", f"{api}/export", f"{api}/usage"):
-            assert CHILD in await read(root, url), url
 
         await read(root, "/search?name=doc&run=again")
         await read(root, find_link(await until(search), "Include them"))
@@ -81,6 +84,53 @@ async def test_search_includes_the_list_on_request_and_the_api_always(site):
 
     assert "Partly checked" not in page
     assert "000029" in page
+
+
+@pytest.mark.parametrize("url", ["search?name=doc", "clusters/prod/usage?path=/", "compare?left=prod:/&right=prod:/"])
+async def test_crawl_in_the_api_is_incomplete_until_the_list_is_asked_for(site, url):
+    async with browser(site, "root") as root:
+        partial, whole = [await read(root, f"/api/v1/{url}{more}") for more in ("", "&run=whole")]
+        assert (await root.get(f"/api/v1/{url}&run=all")).status == 400
+
+    assert [json.loads(text.splitlines()[-1])["end"]["phase"] for text in (partial, whole)] == ["stopped", "done"]
+    assert '"huge_lists":[{"path":"/","number":30}]' in partial
+    assert CHILD not in partial
+    assert '"huge_lists":[]' in whole
+
+
+async def test_znode_and_export_are_refused_until_the_list_is_asked_for(site):
+    async with browser(site, "root") as root:
+        for url in ("/api/v1/clusters/prod/znodes?sort=size", "/api/v1/clusters/prod/export?format=yaml"):
+            refusal = await root.get(url)
+            assert (refusal.status, "add run=whole" in (await refusal.json())["detail"]) == (409, True)
+            assert CHILD in await read(root, f"{url}&run=whole")
+        assert CHILD in await read(root, f"/api/v1/clusters/prod/export?path=/{CHILD}")
+
+        menu = await read(root, "/clusters/prod/znodes")
+        assert CHILD in await read(root, find_link(menu, "View as JSON"))
+        question = await root.get(find_link(menu, "without ACLs"))
+        assert question.status == 409
+        exported = json.loads(await read(root, find_link(await question.text(), "Export anyway")))
+
+    assert (len(exported["znodes"]), "acl" in exported["znodes"][0]) == (31, False)
+
+
+@pytest.mark.parametrize(("name", "parse"), [("yaml", yaml.safe_load), ("json", json.loads)])
+async def test_export_that_meets_the_list_after_its_start_is_no_valid_file(site, monkeypatch, name, parse):
+    monkeypatch.setattr("zkdash.features.znodes.api.refuse_huge_lists", AsyncMock())
+    async with browser(site, "root") as root:
+        response = await root.get(f"/api/v1/clusters/prod/export?format={name}&path=/")
+        received = b""
+        with pytest.raises(aiohttp.ClientPayloadError):
+            await response.read()
+
+    reads = BulkReads(site.platform.clusters.all["prod"])
+    with pytest.raises(HugeListFound):  # noqa: PT012 - the pieces before it are needed
+        async for piece in export(reads, ExportOptions("prod", "/", name)):
+            received += piece
+    assert b"znodes" in received
+    with pytest.raises((ValueError, yaml.YAMLError)):
+        parse(received)
 
 
 async def test_recorder_says_so_and_takes_no_unlisted_child_for_deleted(site):

@@ -17,13 +17,12 @@ from zkdash.common.events import State
 from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig
 from zkdash.features.recorder.changes import KnownZnode
 from zkdash.features.recorder.subtree import record_differences
-from zkdash.features.znodes.crawls import _create_whole_job
 from zkdash.features.znodes.usage import UsageQuery
 from zkdash.znodes.children import ChildrenLister, ChildrenReader
 from zkdash.znodes.compare import CompareJob, IgnoreRules
 from zkdash.znodes.export import _read_batches_across_outages
 from zkdash.znodes.huge_lists import HugeLists
-from zkdash.znodes.jobs import Phase
+from zkdash.znodes.jobs import Phase, create_with_huge_lists
 from zkdash.znodes.pages import ChildrenQuery
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.search import SearchJob, parse_search
@@ -303,7 +302,7 @@ async def test_export_does_not_take_a_huge_list_to_the_next_server(child_count, 
 async def test_page_does_not_take_a_huge_list_to_the_next_server(served):
     _, cluster = served
     query = UsageQuery(ClusterReader(cluster, EVERYTHING, None))
-    ordinary, whole = query.create_job(), _create_whole_job(query)
+    ordinary, whole = query.create_job(), create_with_huge_lists(query.create_job)
     for job in (ordinary, whole):
         job.phase = Phase.FAILED
         job.parts[0].is_disconnected = True

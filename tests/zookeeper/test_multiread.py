@@ -6,11 +6,12 @@ import asyncio
 import contextlib
 import struct
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from kazoo.exceptions import NoAuthError, NoNodeError, ZookeeperError
+from kazoo.exceptions import BadArgumentsError, NoAuthError, NoNodeError, ZookeeperError
 from kazoo.protocol.serialization import Delete, Exists, GetChildren, GetData
 from kazoo.protocol.states import ZnodeStat
 
@@ -30,11 +31,14 @@ from zkdash.zookeeper.protocol import (
     BulkRead,
     GetAllChildrenNumber,
     MultiRead,
+    RawReply,
     RemoveWatches,
     SetWatches2,
     WatchMode,
+    pack_read,
     split_results,
 )
+from zkdash.zookeeper.read_pipeline import ReadPipeline
 from zkdash.zookeeper.states import Connected, Dropped, Signal
 
 SOME_STAT = ZnodeStat(*range(11))
@@ -254,6 +258,25 @@ async def test_oversized_reply_is_skipped_and_connection_stays_open(
             await client.get_children_async("/huge")
         assert await client.ask(MultiRead([GetChildren("/", None)])) == [["a"]]
         assert [type(one) for one in signals] == [Connected]
+
+
+async def test_request_above_the_limit_of_a_server_is_halved() -> None:
+    sizes = []
+
+    async def exchange(requests, _max_pending):
+        (request,) = requests
+        sizes.append((len(request.serialize()) - len(MULTI_END)) // len(read))
+        return [BadArgumentsError() if sizes[-1] > limit else RawReply(data_result(b"") * sizes[-1] + MULTI_END, 0)]
+
+    read, limit = pack_read(GetData.type, b"/a"), 2
+    pipeline = ReadPipeline(Mock(), Mock(), is_crawl=True)
+    pipeline._exchange = exchange
+    assert len(await pipeline._fetch_together([[read] * 7])) == 7
+    assert sizes == [7, 3, 1, 2, 4, 2, 2]
+
+    limit = 0
+    with pytest.raises(BadArgumentsError):
+        await pipeline._fetch_together([[read] * 2])
 
 
 @pytest.mark.slow

@@ -31,7 +31,15 @@ from zkdash.features.recorder.restore import describe_unrecorded_children, to_ex
 from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
-from zkdash.znodes.export import ExportOptions, Replacements, count_without_data, export, export_known
+from zkdash.znodes.export import (
+    ExportOptions,
+    Replacements,
+    count_without_data,
+    export,
+    export_known,
+    refuse_huge_lists,
+)
+from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.znodes.walk import TreeWalk
@@ -59,6 +67,9 @@ def parser() -> Parser:
     parser.add_argument("--no-stat", dest="stat", action="store_false", help="omit stats, to compare clusters")
     parser.add_argument("--no-acl", dest="acl", action="store_false", help="omit ACLs")
     parser.add_argument("--unmask", action="store_true", help="include secrets that [masking] would hide")
+    parser.add_argument(
+        "--whole", action="store_true", help="also list huge numbers of children, which can crash a server"
+    )
     parser.add_argument(
         "--at",
         metavar="TIME",
@@ -99,8 +110,10 @@ def run(options: argparse.Namespace) -> int:
     masking = None if options.unmask else config.masking
     try:
         asyncio.run(
-            _export_live_tree(cluster, export_options, output=options.output, wait_s=options.wait, masking=masking)
+            _export_live_tree(cluster, export_options, options.output, options.wait, masking, whole=options.whole)
         )
+    except HugeListFound as huge:
+        raise StartError(f"{huge}. To export them anyway, add --whole") from None
     except NoNodeError:
         raise StartError(f"{path} doesn't exist") from None
     except NoAuthError:
@@ -141,14 +154,21 @@ def _parse_time(text: str) -> int:
 
 
 async def _export_live_tree(
-    config: ClusterConfig, export_options: ExportOptions, output: str, wait_s: float, masking: MaskingConfig | None
+    config: ClusterConfig,
+    export_options: ExportOptions,
+    output: str,
+    wait_s: float,
+    masking: MaskingConfig | None,
+    *,
+    whole: bool,
 ) -> None:
     full_access = EVERYTHING
     async with temporary_container(config) as connected_cluster:
-        reader = ClusterReader(connected_cluster, full_access, masking).bulk(whole=True)
+        reader = ClusterReader(connected_cluster, full_access, masking).bulk(whole=whole)
         walk = TreeWalk(reader, export_options.path, data=True, acls=export_options.acl)
         replacements = Replacements()
         try:
+            await refuse_huge_lists(reader, export_options.path, wait_s)
             await _write_chunks(export(reader, export_options, walk, wait_s, replacements), output)
         except ClusterUnavailable as error:
             raise StartError(f"{error}{_describe_progress(walk)}") from None

@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import enum
 import io
+import math
 import re
 import time
 import zipfile
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import partial
 from typing import Any
@@ -22,6 +24,7 @@ import orjson
 from zkdash.common.words import count, listed
 from zkdash.znodes import stat
 from zkdash.znodes.data_view import encode_for_json
+from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.znodes.jobs import ResultFile
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.stat import hex_id
@@ -37,6 +40,10 @@ INDEX_LINES_PER_WRITE = 1000
 MAX_FILE_NAME_CHARS = 80
 MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
+MAX_LOOK_AHEAD_S = 20.0
+"""How long to look for huge lists before an export starts. Proxies give up on a silent server after a minute."""
+INCOMPLETE = b'\n"INCOMPLETE: this export has failed\n'
+"""Ends a failed export. YAML that is only cut off would be valid, but not with an open quote."""
 
 
 @dataclass(slots=True)
@@ -72,8 +79,9 @@ async def export(
     wait_s: float = 0.0,
     replacements: Replacements | None = None,
 ) -> AsyncGenerator[bytes]:
-    """Yield the file in pieces, reading on demand. Raises the same as TreeWalk.batches; the file is then incomplete.
+    """Yield the file in pieces, reading on demand. Raises HugeListFound, and the same as TreeWalk.read_batches.
 
+    The file is then invalid, so that nobody takes it for whole.
     If the connection to the cluster is lost, the export waits up to `wait_s` for it to return, and continues.
     Masked secrets are counted in `replacements`.
     """
@@ -90,8 +98,26 @@ async def export(
             yield await asyncio.to_thread(writer.write_znodes, batch)
         missing = {"denied": walk.denied, "too_large": walk.too_large, "gone": walk.gone}
         yield await asyncio.to_thread(writer.write_footer, missing, replacements)
+    except Exception:
+        if has_written_header:
+            yield INCOMPLETE
+        raise
     finally:
         writer.close()
+
+
+async def refuse_huge_lists(reads: BulkReads, root: str, wait_s: float) -> None:
+    """Raise HugeListFound before an export starts that would end at such a list. Raises the same as `export`."""
+    if reads.max_children == math.inf:
+        return
+    znode_count = await reads.count_subtree(root)
+    if znode_count is not None and znode_count <= reads.max_children + 1:
+        return
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(MAX_LOOK_AHEAD_S):
+            async for _ in _read_batches_across_outages(reads, TreeWalk(reads, root, data=False), wait_s):
+                pass
 
 
 async def export_known(
@@ -140,7 +166,9 @@ async def _read_batches_across_outages(
     while True:
         try:
             async for batch in walk.read_batches():
+                _raise_for_huge_list(walk)
                 yield batch
+            _raise_for_huge_list(walk)
         except ClusterUnavailable as error:
             if walk.is_reading_huge_list:
                 raise  # if that has crashed one server, it would crash the next
@@ -149,6 +177,11 @@ async def _read_batches_across_outages(
                 raise
         else:
             return
+
+
+def _raise_for_huge_list(walk: TreeWalk) -> None:
+    if walk.huge_lists:
+        raise HugeListFound(*next(iter(walk.huge_lists.items())))
 
 
 class JsonWriter:

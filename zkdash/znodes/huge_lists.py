@@ -11,6 +11,7 @@ from cachetools import TTLCache
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.tasks import cancel
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.sorting import sort_in_steps
@@ -36,6 +37,18 @@ class KeptList:
     names: tuple[str, ...]
     stat: ZnodeStat
     listed_at: int
+
+
+class HugeListFound(Exception):
+    """A response would lack the children of `path`, because nobody has asked for huge lists."""
+
+    def __init__(self, path: str, child_count: int) -> None:
+        super().__init__(
+            f"{escape_invisible(path)} has at least {child_count:,} children. Listing them takes about "
+            f"{estimate_heap_mb(child_count)} MB of a server's heap, and can crash it"
+        )
+        self.path = path
+        self.child_count = child_count
 
 
 class HugeLists:

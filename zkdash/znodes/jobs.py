@@ -148,6 +148,7 @@ def create_with_huge_lists[J: Job](create_job: Callable[[], J]) -> J:
     """Create a job that reads the whole tree, because somebody has asked for that."""
     job = create_job()
     job.reads_huge_lists = True
+    job.may_recover = False  # if a huge list has crashed one server, it would crash the next
     return job
 
 

@@ -82,7 +82,7 @@ class BulkReads:
         self._may_run_during_crawl = beside_crawls
         """Whether these reads may run during a crawl. Only set it for a few reads that somebody is waiting for."""
         self._is_patient = patient
-        self._max_children = math.inf if whole else container.max_unasked_children
+        self.max_children = math.inf if whole else container.max_unasked_children
         self._shortest_wait_s = math.inf
         self._cluster_container = container
         self._client = container.ZooKeeper.Client
@@ -173,7 +173,7 @@ class BulkReads:
         )
         try:
             results = await read_set(
-                pipeline, reads, stats=stat_by_index, max_value_bytes=max_value_bytes, max_children=self._max_children
+                pipeline, reads, stats=stat_by_index, max_value_bytes=max_value_bytes, max_children=self.max_children
             )
         except UnimplementedError:
             self._client.features.note_unimplemented()

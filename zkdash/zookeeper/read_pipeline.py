@@ -118,14 +118,14 @@ class ReadPipeline:
         for group, reply in zip(groups, await self._exchange(requests, self._max_pending), strict=True):
             if isinstance(reply, RawReply):
                 results += await self._split_reply(reply, len(group))
-            elif not isinstance(reply, ReplyTooLarge):
-                raise reply
-            elif len(group) == 1:
-                results.append(reply)
-            else:
+            elif len(group) > 1 and isinstance(reply, ReplyTooLarge | BadArgumentsError):  # above multiRead.maxOps
                 half = len(group) // 2
                 results += await self._fetch_together([group[:half]])
                 results += await self._fetch_together([group[half:]])
+            elif isinstance(reply, ReplyTooLarge):
+                results.append(reply)
+            else:
+                raise reply
         return results
 
     async def _fetch_separately(self, groups: Sequence[Sequence[bytes]]) -> list[RawResult]:

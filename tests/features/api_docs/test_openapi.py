@@ -302,6 +302,8 @@ def test_every_documented_response_is_tested() -> None:
     elsewhere |= {(f"/api/v1/clusters/{{name}}/{what}", 503) for what in ("availability", "series")}
     elsewhere |= {("/api/v1/audit", 200), ("/api/v1/audit", 400)}  # for admins: tests/features/account/test_audit.py
     elsewhere |= {(path, status) for path, status in promised if is_tested_by_its_feature(path)}
+    # tests/integration/test_huge_lists.py
+    elsewhere |= {(f"/api/v1/clusters/{{name}}/{what}", 409) for what in ("znodes", "export")}
     elsewhere |= {("/api/v1/events/stream", 101), ("/api/v1/events/stream", 403)}
     assert promised - elsewhere == {(path, status) for path, _, status in ASKED} - elsewhere
 

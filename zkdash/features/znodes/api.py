@@ -8,6 +8,7 @@ from http import HTTPStatus
 from typing import Annotated, Any, Literal
 
 from aiohttp import web
+from kazoo.exceptions import NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import format_iso_time
@@ -18,6 +19,7 @@ from zkdash.features.recorder.restore_page import (
     read_requested_time,
     read_visible_state,
 )
+from zkdash.features.znodes.crawls import Run, asks_for_huge_lists
 from zkdash.features.znodes.pages import CHILDREN_LISTER
 from zkdash.features.znodes.view import parse_children_query
 from zkdash.web.api import (
@@ -36,11 +38,22 @@ from zkdash.web.api import (
 )
 from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.audit import authorize_unmasking, write_audit_entry
-from zkdash.web.core.query import Query
+from zkdash.web.core.query import Query, check_for_unknown_parameters
+from zkdash.web.core.rendering import render
+from zkdash.web.core.urls import with_query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.children import ChildrenPage
 from zkdash.znodes.data_view import encode_for_json
-from zkdash.znodes.export import CONTENT_TYPES, MAX_ZIPPED_ZNODES, ExportFormat, ExportOptions, export, export_known
+from zkdash.znodes.export import (
+    CONTENT_TYPES,
+    MAX_ZIPPED_ZNODES,
+    ExportFormat,
+    ExportOptions,
+    export,
+    export_known,
+    refuse_huge_lists,
+)
+from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
@@ -216,12 +229,21 @@ class ZnodesParameters(Fields):
     sort: Annotated[Sort, Keywords(default=Sort.NAME)]
     skip: Id
     limit: Limit
+    run: Run
     unmask: Annotated[Flag, UNMASK_DESCRIPTION]
 
 
-@get("/api/v1/clusters/{name}/znodes", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ZnodesParameters)
+@get(
+    "/api/v1/clusters/{name}/znodes",
+    tag="clusters",
+    errors=[HTTPStatus.CONFLICT, HTTPStatus.SERVICE_UNAVAILABLE],
+    query=ZnodesParameters,
+)
 async def get_znode(request: web.Request) -> ZnodeJson:
-    """Get a znode: its data, its stat and a page of its children."""
+    """Get a znode: its data, its stat and a page of its children.
+
+    If it has a huge number of children, the status is 409, unless `run` is `whole`.
+    """
     query = Query(request)
     path = paths.from_text(query.text("path", "/"))
     children_query = parse_children_query(query)
@@ -263,19 +285,31 @@ def stat_to_json(stat: ZnodeStat) -> Stat:
 async def _read_sorted_children(
     request: web.Request, cluster: ClusterReader, path: str, children_query: ChildrenQuery, limit: int
 ) -> ChildrenPage:
-    """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
+    """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter, and 409."""
     children_query = replace(children_query, by_code_point=True)
     lister = request.app[CHILDREN_LISTER]
-    stat = await lister.reader.read_if_huge(cluster, path)
+    may_list_huge = asks_for_huge_lists(request)
+    stat = await (lister.reader.read_if_huge(cluster, path) if may_list_huge else cluster.stat(path))
+    if stat is None:
+        raise NoNodeError
+    if cluster.is_huge(stat.numChildren) and not may_list_huge:
+        raise _refuse_huge_list(HugeListFound(path, stat.numChildren))
+
     listing = await lister.page(cluster, path, children_query, limit, stat)
     while (listing.progress is not None or listing.page.is_unlisted) and not has_disconnected(request):
         if listing.page.is_unlisted:  # another huge list has displaced it while it was being sorted
+            if not may_list_huge:
+                raise _refuse_huge_list(HugeListFound(path, listing.page.total))
             stat = await lister.reader.read_if_huge(cluster, path)
         listing = await lister.page(cluster, path, children_query, limit, stat)
     if listing.problem:
         await cluster.stat(path)  # raises an error that says why
         raise web.HTTPBadRequest(text=listing.problem)
     return listing
+
+
+def _refuse_huge_list(huge: HugeListFound) -> web.HTTPConflict:
+    return web.HTTPConflict(text=f"{huge}. To list them anyway, add run=whole.")
 
 
 @get("/api/v1/clusters/{name}/count", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
@@ -307,12 +341,13 @@ class ExportQuery(PathParameters):
     acl: Switch
     wait: Annotated[int, Keywords(minimum=0, maximum=MAX_WAIT_S, default=0)]
     unmask: Annotated[Switch, Keywords(default=0), UNMASK_DESCRIPTION]
+    run: Run
 
 
 @get(
     "/api/v1/clusters/{name}/export",
     tag="crawls",
-    errors=[HTTPStatus.SERVICE_UNAVAILABLE],
+    errors=[HTTPStatus.CONFLICT, HTTPStatus.SERVICE_UNAVAILABLE],
     query=ExportQuery,
     response_type=Export,
     other_content_types={
@@ -324,9 +359,37 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
     """Export a subtree as a file.
 
     Identical subtrees result in identical files. YAML has the same structure as JSON. A zip contains a file for the
-    data of each znode, and `znodes.jsonl` with everything else. If the response is cut off, the connection to the
-    cluster was lost. At most 10 exports run at once; for more, the status is 503.
+    data of each znode, and `znodes.jsonl` with everything else. If the connection to the cluster is lost, the response
+    is cut off, and the file is invalid. A huge list of children gives the status 409, unless `run` is `whole`. At most
+    10 exports run at once; for more, the status is 503.
     """
+    try:
+        return await _export(request)
+    except HugeListFound as huge:
+        raise _refuse_huge_list(huge) from None
+
+
+async def download_export(request: web.Request) -> web.StreamResponse:
+    """GET /clusters/{name}/export: like the API, but errors are pages, and it asks before a huge list."""
+    check_for_unknown_parameters(request, allowed=ExportQuery.types())
+    try:
+        return await _export(request)
+    except HugeListFound as huge:
+        cluster = require_cluster(request)
+        return render(
+            request,
+            "znodes/export_refused.html",
+            status=HTTPStatus.CONFLICT,
+            current=cluster.name,
+            cluster=cluster,
+            path=paths.from_text(Query(request).text("path", "/")),
+            huge=huge,
+            whole_url=with_query(request.rel_url.raw_path, {**request.query, "run": "whole"}),
+        )
+
+
+async def _export(request: web.Request) -> web.StreamResponse:
+    """Raises HugeListFound."""
     query = Query(request)
     should_unmask = query.flag("unmask")
     path = paths.from_text(query.text("path", "/"))
@@ -383,7 +446,7 @@ async def _stream_recorded_export(
 async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
-    bulk_reader = cluster.bulk(whole=True)
+    bulk_reader = cluster.bulk(whole=asks_for_huge_lists(request))
     if options.format is ExportFormat.ZIP:
         znode_count = await bulk_reader.count_subtree(options.path)
         if znode_count is not None and znode_count > MAX_ZIPPED_ZNODES:
@@ -391,6 +454,7 @@ async def _stream_live_export(
                 text=f"A zip can hold at most {MAX_ZIPPED_ZNODES:,} znodes. Use json or yaml, or a smaller subtree."
             )
 
+    await refuse_huge_lists(bulk_reader, options.path, wait_s)
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
         request, CONTENT_TYPES[options.format], export(bulk_reader, options, wait_s=wait_s), options.file_name

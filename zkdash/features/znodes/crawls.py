@@ -7,7 +7,7 @@ import contextlib
 import math
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterable, Mapping
 from functools import partial
-from typing import Any, Protocol, cast
+from typing import Annotated, Any, Literal, Protocol, cast
 
 from aiohttp import web
 from markupsafe import Markup
@@ -20,12 +20,18 @@ from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.znodes.jobs import J, Job, Jobs, ResultFile, create_with_huge_lists
+from zkdash.zookeeper import MAX_UNASKED_CHILDREN
 from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
 
 STOP_TIMEOUT_S = 0.5
 MIN_UPDATE_INTERVAL_S = 0.2
 FIRST_RESULTS_TIMEOUT_S = 0.15
 """Results that are available within this time are part of the first response."""
+Run = Annotated[
+    Literal["whole"],
+    f"whole: also list more than {MAX_UNASKED_CHILDREN:,} children of one znode. That takes about three times the size "
+    "of their names in the server's heap, and can crash it.",
+]
 MAX_RESULT_AGE_MS = 10_000
 """How long the API and snapshots reuse results, so that a script that polls doesn't keep a server busy."""
 MAX_NUMBER_DIGITS = 9
@@ -76,7 +82,7 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
         jobs.start_anew(query.key, query.create_job)
         raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "whole" and not is_for_share_link(request):
-        jobs.start_anew(query.key, partial(_create_whole_job, query))
+        jobs.start_anew(query.key, partial(create_with_huge_lists, query.create_job))
         raise web.HTTPSeeOther(_build_url_without_action(request))
     if action == "on":  # go on after a failure or a stop
         if (interrupted_job := jobs.find(query.key)) is not None:
@@ -92,16 +98,18 @@ async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> M
         return {"job": job, "elements": query.render_elements(job), "refresh": not job.phase.ended}
 
 
-def _create_whole_job(query: CrawlQuery[J]) -> J:
-    job = create_with_huge_lists(query.create_job)
-    job.may_recover = False  # if a huge list has crashed one server, it would crash the next
-    return job
-
-
 def _build_url_without_action(request: web.Request) -> str:
     """Return the URL that can be reloaded and passed on. Unlike a query's own, it doesn't spell out all clusters."""
     fields = {**Query(request).fields(), "run": []}
     return urls.with_query(urls.url_for(urls.path_without_base(request)), fields)
+
+
+def asks_for_huge_lists(request: web.Request) -> bool:
+    """Return whether a request to the API has `run=whole`. Raises 400 for another value."""
+    run = Query(request).text("run")
+    if run not in ("", "whole"):
+        raise web.HTTPBadRequest(text="run must be whole, or be left out.")
+    return bool(run)
 
 
 def is_outdated(job: Job | None) -> bool:

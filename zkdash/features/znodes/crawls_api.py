@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Hashable
+from collections.abc import AsyncGenerator, Callable, Hashable, Iterable
 from contextlib import AbstractContextManager
 from functools import partial
 from http import HTTPStatus
@@ -14,23 +14,34 @@ from aiohttp import web
 from zkdash.features.znodes import compare as compare_page
 from zkdash.features.znodes import search as search_page
 from zkdash.features.znodes import usage as usage_page
-from zkdash.features.znodes.crawls import CRAWLS, is_outdated
+from zkdash.features.znodes.crawls import CRAWLS, Run, asks_for_huge_lists, is_outdated
 from zkdash.web.api import Fields, Flag, Keywords, PathParameters, Rounded, ZnodePath, get
 from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
-from zkdash.znodes.jobs import ClusterCrawl, J, Job, ResultFile, create_with_huge_lists
+from zkdash.znodes.jobs import ClusterCrawl, J, Job, Phase, ReadSubtree, ResultFile, create_with_huge_lists
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, SearchJob
 from zkdash.znodes.usage import SubtreeTotals
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import HUGE_LIST, paths
 
 MAX_RECORDS_PER_WRITE = 1000
 DISCONNECT_POLL_INTERVAL_S = 1.0
 """How soon a disconnected client is noticed while there are no results."""
 JSON_LINES = "application/x-ndjson"
+PARTLY_CHECKED = f"Partly checked: a znode in huge_lists has {HUGE_LIST} (run=whole)."
 Ended = Literal["done", "failed", "stopped"]
+
+
+class TopZnode(Fields):
+    """A znode in a list of the largest ones.
+
+    path: The znode's path.
+    number: What the list is sorted by: bytes of data, or the number of children.
+    """
+
+    number: int
 
 
 class CrawlOfCluster(Fields, source=CompareSide):
@@ -38,12 +49,13 @@ class CrawlOfCluster(Fields, source=CompareSide):
 
     cluster: The cluster's name.
     phase: Whether the crawl is waiting, running or has ended. failed and stopped: it's incomplete.
-    trouble: Why it failed; empty if it didn't fail.
+    trouble: Why it failed, or that it left out huge lists; otherwise empty.
     at: The path of the last znode that was read; null for none.
     znodes: The number of znodes read.
     total: The total number of znodes when the crawl started; null if the server can't count them.
     denied: The number of znodes whose ACL doesn't allow zkdash to read them. What is below them is missing.
     too_large: The number of znodes that were too large to read.
+    huge_lists: The znodes whose children were left out to protect the servers, with their number.
     gone: The number of znodes that were deleted during the crawl.
     elapsed: The duration so far in seconds.
     """
@@ -51,6 +63,7 @@ class CrawlOfCluster(Fields, source=CompareSide):
     cluster: str
     at: str | None
     znodes: int
+    huge_lists: list[TopZnode]
     elapsed: Rounded
 
 
@@ -92,7 +105,7 @@ class SearchResult(Fields):
     """How a search ended.
 
     phase: done: everything was searched. failed and stopped: matches may be missing.
-    trouble: Why it failed; empty if it didn't fail.
+    trouble: Why it failed, or that it left out huge lists; otherwise empty.
     as_of: When the search began, in milliseconds since 1970. Later changes may be missing.
     results: The number of matches.
     unopened: The number of compressed values that were skipped, or searched only in part: decompressing failed or
@@ -189,7 +202,7 @@ class CompareResult(Fields, source=Counts):
     """How a comparison ended, and the number of znodes with each result.
 
     phase: done: everything was compared. failed and stopped: differences may be missing.
-    trouble: Why it failed; empty if it didn't fail.
+    trouble: Why it failed, or that it left out huge lists; otherwise empty.
     as_of: When the comparison began, in milliseconds since 1970. Later changes may be missing.
     added: The number of znodes that are only in the right subtree.
     removed: The number of znodes that are only in the left subtree.
@@ -212,16 +225,6 @@ class CompareEnd(Fields):
     """The last line of a comparison. If it's missing, the response was cut off."""
 
     end: CompareResult
-
-
-class TopZnode(Fields):
-    """A znode in a list of the largest ones.
-
-    path: The znode's path.
-    number: What the list is sorted by: bytes of data, or the number of children.
-    """
-
-    number: int
 
 
 class UsageOfSubtree(Fields, source=SubtreeTotals):
@@ -284,6 +287,7 @@ class SearchParameters(Fields):
     age: Annotated[Age, Keywords(default=Age.MODIFIED)]
     root: ZnodePath
     cluster: list[str]
+    run: Run
 
 
 class CompareParameters(Fields):
@@ -302,6 +306,13 @@ class CompareParameters(Fields):
     fields: list[str]
     acl: Annotated[Flag, Keywords(default="1")]
     ephemerals: Annotated[Flag, Keywords(default="1")]
+    run: Run
+
+
+class UsageParameters(PathParameters):
+    """The parameters of a count."""
+
+    run: Run
 
 
 @get(
@@ -364,23 +375,30 @@ async def compare(request: web.Request) -> web.StreamResponse:
 async def _view_current_job(
     request: web.Request, key: Hashable, create_job: Callable[[], J]
 ) -> AbstractContextManager[J]:
-    """Open a job that reads the whole tree, and read again if its results are old."""
+    """Open a job, and read again if its results are old, or lack the huge lists that the request asks for."""
     jobs = request.app[CRAWLS].jobs
-    create_whole_job = partial(create_with_huge_lists, create_job)
-    while (job := jobs.find(key)) is not None and not job.is_whole and not job.phase.ended:
+    needs_whole = asks_for_huge_lists(request)
+    create = partial(create_with_huge_lists, create_job) if needs_whole else create_job
+    while (job := jobs.find(key)) is not None and needs_whole and not job.is_whole and not job.phase.ended:
         await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)  # a page's job may turn out to be whole
-    if job is not None and (is_outdated(job) or not job.is_whole):
+    if job is not None and (is_outdated(job) or (needs_whole and not job.is_whole)):
         if job.viewers:  # they keep their results
             return await _view_current_job(request, ("again", key), create_job)
-        jobs.start_anew(key, create_whole_job)
-    return jobs.viewing(key, create_whole_job)
+        jobs.start_anew(key, create)
+    return jobs.viewing(key, create)
+
+
+def _describe_end(work: Job | ClusterCrawl | CompareSide, crawls: Iterable[ReadSubtree]) -> dict[str, str]:
+    """Return `phase` and `trouble`. What has left out a huge list isn't done, as a page says "Partly checked"."""
+    if work.phase is Phase.DONE and any(crawl.huge_lists for crawl in crawls):
+        return {"phase": Phase.STOPPED, "trouble": PARTLY_CHECKED}
+    return {"phase": work.phase, "trouble": work.trouble}
 
 
 def summarize_comparison(job: CompareJob) -> CompareResult:
     return CompareResult.from_object(
         job.counts,
-        phase=job.phase,
-        trouble=job.trouble,
+        **_describe_end(job, job.parts),
         as_of=job.began_at,
         left=crawl_to_json(job.left),
         right=crawl_to_json(job.right),
@@ -392,6 +410,8 @@ def crawl_to_json(crawl: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     progress = crawl.progress
     return CrawlOfCluster.from_object(
         crawl,
+        **_describe_end(crawl, [crawl]),
+        huge_lists=_ranking_to_json([(child_count, path) for path, child_count in crawl.huge_lists.items()]),
         cluster=crawl.name,
         znodes=progress.znodes,
         total=progress.total,
@@ -400,7 +420,7 @@ def crawl_to_json(crawl: ClusterCrawl | CompareSide) -> CrawlOfCluster:
     )
 
 
-@get("/api/v1/clusters/{name}/usage", tag="crawls", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=PathParameters)
+@get("/api/v1/clusters/{name}/usage", tag="crawls", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=UsageParameters)
 async def get_usage(request: web.Request) -> UsageJson:
     """Count the znodes and bytes of a subtree, and list its largest znodes.
 
@@ -458,6 +478,7 @@ def summarize_search(job: SearchJob) -> SearchResult:
     """Return how a search ended."""
     return SearchResult.from_object(
         job,
+        **_describe_end(job, job.parts),
         as_of=job.began_at,
         results=len(job.hits),
         unopened=sum(crawl.unopened for crawl in job.parts),

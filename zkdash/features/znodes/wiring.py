@@ -33,6 +33,7 @@ def setup(app: App) -> None:
         share_link=ShareMode.SNAPSHOT,
     )
     site.add_page("/clusters/{name}/count", usage.show_count, share_link=ShareMode.SNAPSHOT)
+    site.add_resource("/clusters/{name}/export", api.download_export)
     site.add_page("/clusters/{name}/holder", pages.show_holder, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
     site.add_page("/clusters/{name}/watchers", pages.show_watchers, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
     site.add_page(

@@ -9,6 +9,7 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.store.errors import StoreUnavailable
+from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.zookeeper import ClusterUnavailable, InvalidReply
 
 
@@ -22,7 +23,7 @@ async def stream(
 ) -> web.StreamResponse:
     """Stream a response piece by piece, no faster than the client reads, until it disconnects.
 
-    Errors before the first piece are raised. Later ones abort the connection, so that the client notices that the
+    Errors before the first piece are raised. Later ones close the connection, so that the client notices that the
     response is incomplete.
     """
     response = web.StreamResponse(headers={"Content-Type": content_type})
@@ -38,9 +39,9 @@ async def stream(
                     return response
                 await response.write(piece)
             await response.write_eof()
-        except ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable:
+        except ClusterUnavailable, InvalidReply, NoNodeError, NoAuthError, StoreUnavailable, HugeListFound:
             if request.transport is not None:
-                request.transport.abort()
+                request.transport.close()  # after the last piece, which may say so too: HTTP/1.0 has no other way
         except ConnectionError:
             pass  # the client disconnected
     return response

@@ -350,7 +350,8 @@ async def test_unknown_host_is_rejected_except_for_health_checks(site: Site) -> 
     await site.text("/healthz", headers={"Host": "rebound.evil.example"})
 
 
-async def test_https_sites_send_strict_transport_security(tmp_path: Path) -> None:
-    config = WebConfig(public_url="https://zk.example.com")
+@pytest.mark.parametrize(("port", "policy"), [("", "max-age=31536000"), (":443", "max-age=31536000"), (":2180", None)])
+async def test_only_the_https_port_sends_strict_transport_security(tmp_path: Path, port, policy) -> None:
+    config = WebConfig(public_url=f"https://zk.example.com{port}")
     async with running_site(tmp_path, web=config) as site, site.client.get("/healthz") as answer:
-        assert answer.headers["Strict-Transport-Security"] == "max-age=31536000"
+        assert answer.headers.get("Strict-Transport-Security") == policy

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections.abc import Iterable
 
-FORMULA_PREFIXES = ("=", "+", "-", "@", "\t", "\r")
-"""Spreadsheets run a value as a formula if it starts with one of these."""
+_START_OF_FORMULA = re.compile(r"""\A(?=[\t\r])|(?:\A|(?<=[;\t\r\n]))(?=[ "]*[=+@-])""")
+"""In many countries, spreadsheets split at semicolons. Quotes don't hold a value together then, nor its lines."""
 
 
 def to_csv_line(values: Iterable[object]) -> bytes:
@@ -18,6 +19,6 @@ def to_csv_line(values: Iterable[object]) -> bytes:
 
 
 def _to_cell(value: object) -> object:
-    if isinstance(value, str) and value.startswith(FORMULA_PREFIXES):
-        return f"'{value}"
+    if isinstance(value, str):
+        return _START_OF_FORMULA.sub("'", value)
     return str(value).lower() if isinstance(value, bool) else value

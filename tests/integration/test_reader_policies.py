@@ -79,35 +79,13 @@ ABOUT_CLIENTS = dict.fromkeys(
 OUTAGE_PAGES = ("/timeline/outages/{outage}", "/timeline/events/{event}", "/alerts/incidents/{loss}")
 STORY_PAGE = "/timeline/events/{event}/story"
 WITH_PUBLIC_NOTES = dict.fromkeys(("/", "/clusters/shop", *OUTAGE_PAGES), "public")
-ON_OUTAGE_PAGES = dict.fromkeys((*OUTAGE_PAGES, STORY_PAGE), "advice")
-SHOWN_BY_1_3 = {
-    **ABOUT_CLIENTS,
-    **ON_OUTAGE_PAGES,
-    "/": "remarks receivers",
-    "/?view=wall": "remarks receivers",
-    "/timeline?view=outages&cluster=shop": "remarks receivers",
-    "/timeline?view=events": "clients advice",  # the planter has reasons without phrases that end with advice
-    "/alerts": "remarks receivers advice",
-    "/alerts/history": "remarks receivers advice",
-    "/alerts/incidents/{warning}": "remarks receivers owners clients advice",
-    "/clusters/shop": "receivers advice",
-    "/clusters/prod": "receivers",
-    "/clusters/prod/charts": "clients advice",
-    f"/clusters/prod/servers/{SERVER}": "clients advice",
-}
-"""What links showed before they had policies. The other pages showed none of the markers."""
-SHOWN_BY_1_2 = SHOWN_BY_1_3 | {
-    "/timeline/events/{event}": "receivers",
-    STORY_PAGE: "",
-    "/alerts/incidents/{loss}": "remarks receivers owners advice",
-}
 EXPECTED = {
     CURRENT_EDITION: (
         ABOUT_CLIENTS | WITH_PUBLIC_NOTES | {STORY_PAGE: "public", "/?view=wall": "public"},
         WITH_PUBLIC_NOTES,
     ),
-    SECOND_EDITION: (SHOWN_BY_1_3, {}),
-    FIRST_EDITION: (SHOWN_BY_1_2, {}),
+    SECOND_EDITION: (ABOUT_CLIENTS, {}),
+    FIRST_EDITION: (ABOUT_CLIENTS, {}),
 }
 """By edition: what links to one page show, and what team views do."""
 

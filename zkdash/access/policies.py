@@ -53,23 +53,17 @@ LINK = ReaderPolicy(public_notes=True)
 """A team view, a wall screen, a live page or a snapshot."""
 LINK_ABOUT_CLIENTS = ReaderPolicy(public_notes=True, clients=True)
 OLD_TEAM_VIEW = ReaderPolicy()
-SECOND_EDITION_PAGE = ReaderPolicy(remarks=True, receivers=True, clients=True, advice=True)
-FIRST_EDITION_PAGE = ReaderPolicy(remarks=True, receivers=True, clients=True, advice=True, details=False)
 
 
 def choose_team_view_policy(edition: int) -> ReaderPolicy:
     return LINK if edition > SECOND_EDITION else OLD_TEAM_VIEW
 
 
-def choose_page_policy(edition: int, *, is_about_clients: bool, is_about_alert: bool) -> ReaderPolicy:
-    """Return the policy of a link to one page, live or as a snapshot."""
-    if edition > SECOND_EDITION:
-        policy = LINK_ABOUT_CLIENTS if is_about_clients else LINK
-        return policy._replace(server_context=edition > THIRD_EDITION, down_periods=edition > FOURTH_EDITION)
-    policy = FIRST_EDITION_PAGE if edition == FIRST_EDITION else SECOND_EDITION_PAGE
-    return policy._replace(owners=is_about_alert, server_context=False, down_periods=False)
-
-
-def narrow_to_outage_page(policy: ReaderPolicy) -> ReaderPolicy:
-    """Return a link's policy on the page of an outage, where old links show less than elsewhere."""
-    return policy._replace(remarks=False, receivers=False, owners=False)
+def choose_page_policy(edition: int, *, is_about_clients: bool) -> ReaderPolicy:
+    """Return the policy of a link to one page, live or as a snapshot, less what its edition has never shown."""
+    return (LINK_ABOUT_CLIENTS if is_about_clients else LINK)._replace(
+        details=edition > FIRST_EDITION,
+        public_notes=edition > SECOND_EDITION,
+        server_context=edition > THIRD_EDITION,
+        down_periods=edition > FOURTH_EDITION,
+    )

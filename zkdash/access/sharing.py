@@ -270,7 +270,6 @@ class ShareLinks:
         self._normalize = normalize
         self._find_last_grants = find_last_grants
         self._unsaved_revocations: dict[int, _Revocation] = {}
-        self.has_old_live_pages = True
         """Whether links from zkdash 1.3 or earlier may exist, which show the notes of acknowledgements."""
         self._unsaved_visits = Counter[int]()
         self._last_visit_at: dict[int, int] = {}
@@ -318,11 +317,6 @@ class ShareLinks:
         """Return one person's or everybody's share links, newest first, and those that have ended last."""
         rows = await self._store.read(access.find_shares, made_by, now_ms(), MAX_LINKS_LISTED, self._normalize)
         return list(map(self._from_row, rows))
-
-    async def check_for_old_live_pages(self) -> None:
-        """Update `has_old_live_pages`. No new ones are made, so there is nothing to check once they're gone."""
-        if self.has_old_live_pages:
-            self.has_old_live_pages = await self._store.read(access.has_live_pages_up_to, SECOND_EDITION)
 
     async def list_team_views(self) -> list[ShareLink]:
         """Return everybody's team views that have neither expired nor been revoked."""

@@ -110,13 +110,6 @@ async def find_team_views(connection: Connection, now: int) -> list[Row]:
     return await fetch(connection, query)
 
 
-async def has_live_pages_up_to(connection: Connection, edition: int) -> bool:
-    """Return whether there is a link to a live page, of this edition or an earlier one, that isn't revoked."""
-    is_live_page = shares.c.team_scope.is_(None) & ~shares.c.fixed
-    query = select(shares.c.id).where(is_live_page, shares.c.edition <= edition, shares.c.revoked_at.is_(None))
-    return await connection.scalar(query.limit(1)) is not None
-
-
 async def find_unrevoked_links(connection: Connection) -> list[Row]:
     """Return the share links that aren't revoked, without the content of snapshots."""
     columns = [column for column in shares.c if column is not shares.c.content]

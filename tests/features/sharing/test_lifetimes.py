@@ -7,8 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.website.fleet import lose
-from tests.support.website.share_links import share_as_of_1_3
 from tests.support.website.site import running_site
 from tests.support.website.team_views import share_team_view
 from zkdash.common.clock import now_ms
@@ -33,16 +31,3 @@ async def test_new_team_view_offers_the_longest_life_that_is_allowed(site, days)
 
     (view,) = await site.find(SHARE_LINKS).list_team_views()
     assert round((view.expires_at - now_ms()) / DAY_MS) == days
-
-
-@pytest.mark.parametrize("has_old_link", [False, True])
-async def test_links_of_1_3_are_only_mentioned_if_there_are_any(site, has_old_link):
-    links = site.find(SHARE_LINKS)
-    await lose(site, "orders")
-    if has_old_link:
-        await share_as_of_1_3(site, "/")
-
-    links.has_old_live_pages = True  # as after a start
-    await links.check_for_old_live_pages()
-
-    assert ("zkdash 1.3" in await site.text("/alerts/incidents/1")) is has_old_link

@@ -12,7 +12,7 @@ from tests.support.services.alerting import route
 from tests.support.website.people import grant, may
 from tests.support.website.site import running_site
 from zkdash.access.permissions import Role
-from zkdash.access.policies import SECOND_EDITION_PAGE
+from zkdash.access.policies import LINK
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts, ExpectedNotification
 from zkdash.alerts.deliveries import DeliveryState, Notification, NotificationState
@@ -137,8 +137,8 @@ async def test_what_people_write_does_not_show_hidden_znodes(tmp_path: Path, lim
             summarize_alerts(site.platform, "a", now_ms()), Reader(site.platform, reader.permissions)
         )
         shown = environment().from_string(macros).render(one=alerts)
-        old_link = Reader(site.platform, replace(reader.permissions, policy=SECOND_EDITION_PAGE))
-        shared = environment().from_string(macros).render(one=redact_alert_summary(alerts, old_link))
+        link = Reader(site.platform, replace(reader.permissions, policy=LINK))
+        shared = environment().from_string(macros).render(one=redact_alert_summary(alerts, link))
     assert shown.count(text) == (0 if limited else 2)
     assert text not in shared
 

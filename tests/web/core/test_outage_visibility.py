@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from zkdash.access.permissions import Grant, Permissions, Role
+from zkdash.web.core.reader import Reader
 from zkdash.web.core.visibility import VisibleOutages
 
 
@@ -18,10 +19,12 @@ from zkdash.web.core.visibility import VisibleOutages
 async def test_what_a_viewer_gets_of_an_outage(limits, cause):
     named = SimpleNamespace(cause="Kafka at /west")
     outage = Mock(cluster="prod", application_title="Kafka", cause="Kafka", name_application_in_cause=lambda: named)
-    dashboard = SimpleNamespace(outages=SimpleNamespace(get=AsyncMock(return_value=outage)))
+    dashboard = Mock(outages=SimpleNamespace(get=AsyncMock(return_value=outage)))
     permissions = Permissions(frozenset({Grant("yes", Role.VIEWER, users=("*",), **limits)}))
     clusters = SimpleNamespace(sees=lambda name: name in limits.get("clusters", ["prod"]))
 
-    seen = await VisibleOutages(dashboard, permissions, clusters, events=None, alerts=None).get(1)
+    alerts = SimpleNamespace(reader=Reader(dashboard, permissions))
+
+    seen = await VisibleOutages(dashboard, clusters, events=None, alerts=alerts).get(1)
 
     assert (seen and seen.cause) == cause

@@ -34,7 +34,6 @@ from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.endpoint import build_content_request
 from zkdash.zookeeper import InvalidPath
 
-ALERT_ROUTE = "/alerts/incidents/{id}"
 CHANGES_ROUTE = "/clusters/{name}/changes"
 MAX_TITLE_LENGTH = 120
 RESULTS_POLL_INTERVAL_S = 0.5
@@ -84,7 +83,6 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
     policy = choose_page_policy(
         edition,
         is_about_clients=sharing_mode is ShareMode.SNAPSHOT_WITH_CLIENTS or _is_filtered_by_client(page_request),
-        is_about_alert=route == ALERT_ROUTE,
     )
     return SharedPage(page_request, route, scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE, policy=policy)
 

@@ -98,7 +98,6 @@ class Sharing(SitePart):
         while True:
             with suppress(StoreUnavailable):
                 await self.links.record_owner_grants(partial(find_current_grants, self._dashboard))
-                await self.links.check_for_old_live_pages()
             await self._access_changes.sleep(RECORD_INTERVAL_S)
 
     async def stop(self) -> None:

@@ -24,10 +24,12 @@ from zkdash.common.selectors import ALL, Reading, get_selector
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
+from zkdash.status.outages import Outage
 from zkdash.store.periods import FOREVER
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.wording import drop_advice
 from zkdash.web.core import Dashboard
+from zkdash.web.core.other_teams import is_of_other_team
 
 DETAILS_HIDDEN = "Details require access to the whole cluster."
 NO_PERMISSION = "(no permission)"
@@ -48,6 +50,7 @@ class FixedSentence:
 
 _SESSIONS_LOST = FixedSentence("Client sessions expired.", is_shared=True)
 _APPLICATION_CHANGED = FixedSentence("An application has changed.")
+_APPLICATION_PROBLEM = FixedSentence("An application has a problem.")
 _APPLICATION_RULES = (
     "app-unavailable",
     "app-member-missing",
@@ -59,7 +62,7 @@ _APPLICATION_RULES = (
 _SESSION_RULES = ("sessions-lost", "sessions-silent")
 _SLOWNESS_RULES = ("slow", "average-latency", "outstanding-requests", "pending-syncs", "throttling")
 _FIXED_BY_RULE = {
-    **dict.fromkeys(_APPLICATION_RULES, FixedSentence("An application has a problem.")),
+    **dict.fromkeys(_APPLICATION_RULES, _APPLICATION_PROBLEM),
     **dict.fromkeys(_SESSION_RULES, FixedSentence("Clients are having session problems.", is_shared=True)),
     **dict.fromkeys(_SLOWNESS_RULES, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
     ZNODE_RULE: FixedSentence("A znode rule is firing."),
@@ -108,6 +111,8 @@ class Reader:
 
     def redact_event(self, event: Event) -> Event:
         """Return an event of a visible cluster without what they may not see."""
+        if self._is_about_other_team(event):
+            return replace(event, subject="", reason=_describe_without_names(event), reason_phrases="")
         if self.policy.advice and not event.reason_phrases and _find_fixed_sentence(event) is None:
             return event
         return replace(
@@ -119,6 +124,10 @@ class Reader:
 
     def redact_incident(self, incident: Incident) -> Incident:
         """Return an incident of a visible cluster without what they may not see."""
+        if self._is_about_other_team(incident):
+            incident = replace(incident, subject="", reason=_describe_without_names(incident), reason_phrases="")
+            return replace(incident, resolved_why="", resolved_why_phrases="", acknowledged_note="")
+
         resolved_why = incident.resolved_why
         if incident.resolved_why_phrases:
             resolved_why = self._redact_phrases_to_text(incident.resolved_why_phrases)
@@ -138,6 +147,20 @@ class Reader:
             resolved_why_phrases="",
             acknowledged_note=note,
         )
+
+    def redact_outage(self, outage: Outage) -> Outage:
+        """Return an outage that names its application only as far as they may know it."""
+        if not outage.application_title:
+            return outage
+        if is_of_other_team(self._dashboard, self._permissions, outage.cluster, outage.subject):
+            return replace(outage, subject="", cause=_APPLICATION_PROBLEM.text, reasons=())
+        return outage.name_application_in_cause() if self._permissions.sees_whole(outage.cluster) else outage
+
+    def _is_about_other_team(self, record: Event | Incident) -> bool:
+        if self._permissions.team_view is None or record.subject == SESSIONS_SUBJECT:
+            return False
+        is_about_znodes = is_about_data(record.rule) or record.cause is Cause.APPLICATION
+        return is_about_znodes and is_of_other_team(self._dashboard, self._permissions, record.cluster, record.subject)
 
     def redact_sentence(self, sentence: Sentence) -> str:
         """Return a sentence with the names that they may see."""
@@ -241,6 +264,12 @@ def find_routes_of_clusters(dashboard: Dashboard, clusters: Iterable[str]) -> se
     while escalations := {route.escalate_to for route in routes if route.name in names and route.escalate_to} - names:
         names |= escalations
     return names
+
+
+def _describe_without_names(record: Event | Incident) -> str:
+    return (
+        "Resolved." if record.cause is Cause.RESOLVED else (_find_fixed_sentence(record) or _APPLICATION_PROBLEM).text
+    )
 
 
 def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:

@@ -202,13 +202,11 @@ class VisibleOutages:
     def __init__(
         self,
         dashboard: Dashboard,
-        permissions: Permissions,
         clusters: VisibleClusters,
         events: VisibleEvents,
         alerts: VisibleAlerts,
     ) -> None:
         self._unfiltered = dashboard.outages
-        self._permissions = permissions
         self._clusters = clusters
         self._events = events
         self._alerts = alerts
@@ -276,14 +274,14 @@ class VisibleOutages:
         return replace(filters, clusters=self._events.limit_to_visible(filters.clusters))
 
     def _keep_if_visible(self, outage: Outage | None) -> Outage | None:
-        return self._word(outage) if outage is not None and self._clusters.sees(outage.cluster) else None
+        return (
+            self._alerts.reader.redact_outage(outage)
+            if outage is not None and self._clusters.sees(outage.cluster)
+            else None
+        )
 
     def _word_all(self, outages: Iterable[Outage]) -> list[Outage]:
-        return [self._word(outage) for outage in outages]
-
-    def _word(self, outage: Outage) -> Outage:
-        may_name_root = outage.application_title and self._permissions.sees_whole(outage.cluster)
-        return outage.name_application_in_cause() if may_name_root else outage
+        return [self._alerts.reader.redact_outage(outage) for outage in outages]
 
 
 class Visible:
@@ -301,7 +299,7 @@ class Visible:
         self.status = VisibleStatus(dashboard, self.clusters)
         self.events = VisibleEvents(dashboard, self.clusters, permissions)
         self.alerts = VisibleAlerts(dashboard, self.clusters, permissions)
-        self.outages = VisibleOutages(dashboard, permissions, self.clusters, self.events, self.alerts)
+        self.outages = VisibleOutages(dashboard, self.clusters, self.events, self.alerts)
 
 
 def visible_to(request: web.Request, *, unmask: bool = False) -> Visible:

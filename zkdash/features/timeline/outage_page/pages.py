@@ -10,7 +10,6 @@ from typing import Any
 from aiohttp import web
 
 from zkdash.access.permissions import Scope, restrict_to_scope
-from zkdash.access.policies import narrow_to_outage_page
 from zkdash.alerts.causes import group_by_cause
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
@@ -83,7 +82,7 @@ async def render_outage_page(
     is_shared = is_for_share_link(request)
     if is_shared:
         permissions = restrict_to_scope(visible.permissions, Scope((outage.cluster,)))
-        visible = Visible(visible.unfiltered, replace(permissions, policy=narrow_to_outage_page(visible.policy)))
+        visible = Visible(visible.unfiltered, permissions)
     policy = visible.policy
 
     now = now_ms()

@@ -524,7 +524,7 @@ def test_role_ends_with_its_user_and_outlasts_other_changes(machine):
     assert list_roles(machine.load()) == {"viewer": {"ada", "bob"}, "admin": {"ada"}}
 
     machine.run("user", "role", "bob", "operator")
-    machine.run("user", "role", "ada", "viewer")
+    assert "that was the last admin" in machine.run("user", "role", "ada", "viewer")
     assert list_roles(machine.load()) == {"viewer": {"ada", "bob"}, "operator": {"bob"}}
     (warning,) = machine.load().warnings
     assert "nobody is an admin: run zkdash user role NAME admin" in warning
@@ -548,7 +548,9 @@ def test_admins_whom_the_sign_in_file_names_pass_their_role_to_nobody(machine):
     assert [grant.name for grant in config.access.grants if grant.unmask] == ["setup-admins"]
 
 
-@pytest.mark.parametrize("command", [("user", "add", "fay"), ("user", "password", "ada"), ("setup", "fay")])
+@pytest.mark.parametrize(
+    "command", [("user", "add", "fay"), ("user", "password", "ada"), ("setup", "fay"), ("setup", "bob")]
+)
 def test_command_that_waits_for_a_password_revives_nobody(machine, monkeypatch, command):
     machine.set_up()
     machine.run("user", "add", "bob")
@@ -558,8 +560,8 @@ def test_command_that_waits_for_a_password_revives_nobody(machine, monkeypatch, 
         return hash_password(password)
 
     monkeypatch.setattr("zkdash.access.passwords.hash_password", remove_bob)
-    machine.run(*command)
-    assert {user.name for user in machine.load().access.users} == {"ada", command[-1]}
+    machine.run(*command, code=int("bob" in command))
+    assert {user.name for user in machine.load().access.users} == {"ada", command[-1]} - {"bob"}
 
 
 # Backups
@@ -575,7 +577,7 @@ def test_backup_brings_sign_in_to_a_database_of_another_name(machine, tmp_path_f
 
     folder = tmp_path_factory.mktemp("other") / "state"
     url = f"sqlite:///{folder}/other.db"
-    assert "These users can sign in: ada." in machine.run("restore", str(machine.folder / "backup"), "--store", url)
+    assert "These users can now sign in: ada." in machine.run("restore", str(machine.folder / "backup"), "--store", url)
 
     config = machine.load(store_url=url)
     assert (list_roles(config)["admin"], [cluster.name for cluster in config.clusters]) == ({"ada"}, ["prod"])
@@ -596,7 +598,9 @@ def test_restore_keeps_newer_files_and_replaces_older_or_empty_ones(machine, tmp
     machine.run("backup", str(new))
     saved.write_text(empty)
 
-    assert "zkdash.users, which is newer than the backup" in machine.run("restore", str(old))
+    output = machine.run("restore", str(old))
+    assert "zkdash.users, which is newer than the backup" in output
+    assert "users of the backup can't sign in: bob." in output
     assert machine.run("user", "list") == "ada  role:admin\n"
     assert "bob" in (machine.folder / "zkdash.users.from-backup").read_text()
     assert saved.read_text() == SAVED

@@ -118,8 +118,11 @@ async def test_znode_and_export_are_refused_until_the_list_is_asked_for(site):
 @pytest.mark.parametrize(("name", "parse"), [("yaml", yaml.safe_load), ("json", json.loads)])
 async def test_export_that_meets_the_list_after_its_start_is_no_valid_file(site, monkeypatch, name, parse):
     monkeypatch.setattr("zkdash.features.znodes.api.refuse_huge_lists", AsyncMock())
+    url = f"/api/v1/clusters/prod/export?format={name}"
     async with browser(site, "root") as root:
-        response = await root.get(f"/api/v1/clusters/prod/export?format={name}&path=/")
+        assert (await root.get(url)).status == 409
+        monkeypatch.setattr("zkdash.znodes.export.FIRST_PIECE_BYTES", 1)
+        response = await root.get(url)
         received = b""
         with pytest.raises(aiohttp.ClientPayloadError):
             await response.read()

@@ -237,8 +237,12 @@ def test_values_that_an_acl_denies_are_recorded_as_unknown(observe: Callable[...
         here.until_last()
         here.dash.sigterm()
         here.dash.start()  # it then knows no ACL
+        here.until_last()
         hr.set(f"{config}/salaries", b"MARKER")
-        hr.set(f"{config}/local", b"second")
+        at_once = hr.transaction()
+        at_once.set_data(f"{config}/local", b"second")
+        at_once.delete(f"{config}/local")
+        at_once.commit()
         recorded = here.until_last()
 
     assert [(one["operation"], one["path"], one["value"] and one["value"]["data"]) for one in recorded] == [
@@ -248,6 +252,7 @@ def test_values_that_an_acl_denies_are_recorded_as_unknown(observe: Callable[...
         ("set", "/config/old", None),
         ("set", "/config/salaries", None),
         ("set", "/config/local", "second"),
+        ("delete", "/config/local", None),
     ]
     assert not any(b"MARKER" in file.read_bytes() for file in here.dash.folder.glob("zkdash.sqlite*"))
 

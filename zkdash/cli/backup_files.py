@@ -11,6 +11,7 @@ from zkdash.cli.program import say
 from zkdash.common import StartError
 from zkdash.common.files import acting_as_owner_of, write_file
 from zkdash.common.invisible import escape_invisible
+from zkdash.config.access import parse_users
 from zkdash.config.ini import Document
 from zkdash.config.people import load_users
 from zkdash.config.saved import SAVED_SUFFIX, parse_saved, read_saved
@@ -34,6 +35,7 @@ def collect_files(files: SetupFiles) -> list[BackedUpFile]:
 def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles) -> list[Path]:
     """Put the files beside a restored database, and say what happens to each. Return those that were written."""
     written = []
+    names_before = _list_users(files.users)
     stem = files.saved.name.removesuffix(SAVED_SUFFIX)
     try:
         with acting_as_owner_of(files.saved.parent):
@@ -47,11 +49,25 @@ def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles) -> list[
             "Correct that, and run this command again"
         ) from None
 
-    if files.users in written:
-        with suppress(StartError):  # zkdash names the damage when it starts
-            names = escape_invisible(", ".join(load_users(files.users)))
-            say(f"These users can sign in: {names or 'none'}. If one has left since, run zkdash user remove NAME.")
+    if users_file := _find_file(backed_up, ".users"):
+        _report_users(users_file, files.users, names_before)
     return written
+
+
+def _list_users(path: Path) -> set[str]:
+    with suppress(StartError):  # zkdash names the damage when it starts
+        return set(load_users(path))
+    return set()
+
+
+def _report_users(backed_up: BackedUpFile, path: Path, names_before: set[str]) -> None:
+    names = _list_users(path)
+    if added := escape_invisible(", ".join(sorted(names - names_before))):
+        say(f"These users can now sign in: {added}. If one has left, run zkdash user remove NAME.")
+    with suppress(ValueError):
+        names_in_backup = {user.name for user in parse_users(backed_up.content.decode(errors="replace"))}
+        if left_out := escape_invisible(", ".join(sorted(names_in_backup - names))):
+            say(f"These users of the backup can't sign in: {left_out}.")
 
 
 def _find_file(backed_up: Sequence[BackedUpFile], suffix: str) -> BackedUpFile | None:

@@ -81,7 +81,10 @@ def _open_backup(file: Path) -> Iterator[Path]:
             raise StartError(f"can't copy the backup to $TMPDIR: {error.strerror}") from None
         if not copy.stat().st_size:
             raise StartError("standard input is empty: pass the backup with < FILE, and -i to docker or kubectl")
-        yield copy
+        try:
+            yield copy
+        except StartError as error:
+            raise StartError(str(error).replace(str(copy), "standard input")) from error
 
 
 def _restore_sqlite(backup: Path, source: str, database: Path, files: SetupFiles | None) -> RestoredAccess:

@@ -168,7 +168,10 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     if not has_own_certificate:
         setup_certificate.ensure_certificate(files.certificate, files.key, setup_address.get_host(url))
     with people.changing_users(users_file) as latest:  # they may have changed during the prompt
-        _set_password(latest, name, new_hash)
+        if name in users and name not in latest:
+            raise StartError(f"{name} was removed meanwhile. To add a new user of that name, run this command again")
+        if new_hash:
+            latest[name] = replace(latest.get(name, User(name, "")), hash=new_hash)
         for admin in (name, *named_admins):
             if spelling := _find_name(latest, admin, ignore_case=current.access.ignore_case):
                 latest[spelling] = people.with_role(latest[spelling], "admin")
@@ -223,13 +226,6 @@ def _find_name(users: dict[str, User], name: str, *, ignore_case: bool = True) -
     if name in users:
         return name
     return next(iter(find_names_ignoring_case(users, name)), "") if ignore_case else ""
-
-
-def _set_password(users: dict[str, User], name: str, new_hash: str) -> None:
-    if new_hash:
-        users[name] = replace(users.get(name, User(name, "")), hash=new_hash)
-    elif name not in users:
-        raise StartError(f"{name} was removed meanwhile: run this command again")
 
 
 def _explain_url(url: str, listen: str) -> None:

@@ -87,8 +87,11 @@ def _run_action(path: Path, options: argparse.Namespace) -> None:
         _change_users(people.load_users(path), options, "")  # refuses a wrong name before the prompt
         password_hash = read_password_hash()
     with people.changing_users(path) as users:
+        had_admin = "admin" in map(people.get_role, users.values())
         confirmation = _change_users(users, options, password_hash)
     say(f"{confirmation} in {path}.")
+    if had_admin and "admin" not in map(people.get_role, users.values()):
+        sys.stderr.write("zkdash: that was the last admin. To get one, run: zkdash user role NAME admin\n")
 
 
 def _print_users(users: dict[str, User]) -> None:

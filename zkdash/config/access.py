@@ -47,7 +47,8 @@ ARGON2_HASH = re.compile(r"\$argon2id\$v=\d+\$m=\d{1,7},t=\d{1,3},p=\d{1,3}\$[A-
 USER_NAME = re.compile(r"[^\s:,*?\[\]]{1,100}")
 _COMMENT_IN_USERS_FILE = re.compile(r"(?<!\S)#(?!\w).*|(?:^|(?<=[^\s,]))\s*(?<!\S)#.*")
 """A comment in the users file. After a comma, #name is a group, which a grant may deny something to."""
-_WORDS_FOR_EXCEPT = ("!", "-", "not", "except", "without")
+_DASHES = ("-", "\N{EN DASH}", "\N{EM DASH}")
+_WORDS_FOR_EXCEPT = ("!", *_DASHES, "not", "but", "except", "without")
 _MARK_BEFORE_QUOTE = re.compile(r"""(?<![^\s,;])[!-](["'])(?=\w)""")
 """In !"Ext Staff", the mark of an exception belongs between the quotes."""
 ALLOW_SILENCING = "set [web] without_sign_in = anyone may look and silence alerts"
@@ -449,22 +450,25 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
     if grant.role == "none":
         return _read_denial(reader, grant)
 
-    for key, list_type in GRANT_LIST_TYPES.items():
-        warn_of_unclear_grant(reader, key, list_type)
     users = _spell_exceptions(grant.users, reader.text("users"))
-    return replace(grant, users=users, groups=_spell_exceptions(grant.groups, reader.text("groups")))
+    spelled = replace(grant, users=users, groups=_spell_exceptions(grant.groups, reader.text("groups")))
+    for key, list_type in GRANT_LIST_TYPES.items():
+        if getattr(spelled, key) == getattr(grant, key):  # otherwise its advice would undo the exception
+            warn_of_unclear_grant(reader, key, list_type)
+    return spelled
 
 
-def _spell_exceptions(names: Iterable[str], text: str) -> tuple[str, ...]:
+def _spell_exceptions(names: Sequence[str], text: str) -> tuple[str, ...]:
     """Read -eve, ! eve, not eve and except eve as !eve. A word such as except is for all names after it."""
+    marks = (*_DASHES, "^") if "*" in names else _DASHES
     spelled = []
     is_excepting = False
     for name in names:
         is_bare = not is_verbatim(text, name)
         if is_bare and name.lower() in _WORDS_FOR_EXCEPT:
             is_excepting = True
-        elif is_excepting or name.startswith("! ") or (is_bare and name.startswith("-")):
-            spelled.append(f"!{name.lstrip('!- ')}")
+        elif is_excepting or name.startswith("! ") or (is_bare and name.startswith(marks)):
+            spelled.append("!" + name.lstrip("".join(("! ", *marks))))
         else:
             spelled.append(name)
     return tuple(spelled)

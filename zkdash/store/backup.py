@@ -284,7 +284,7 @@ def check_backup(backup: Path, *, may_be_newer: bool) -> None:
     One that `may_be_newer` may have further tables and columns.
     """
     if not backup.is_file():
-        raise StartError(f"backup {backup} not found")
+        raise StartError(f"{backup} is not a file" if backup.exists() else f"backup {backup} not found")
     try:
         with closing(_connect(backup, _choose_open_mode(backup))) as connection:
             if not _list_tables(connection) >= TABLES_OF_EVERY_RELEASE:

@@ -42,6 +42,8 @@ MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 MAX_LOOK_AHEAD_S = 20.0
 """How long to look for huge lists before an export starts. Proxies give up on a silent server after a minute."""
+FIRST_PIECE_BYTES = 16 * 1024
+"""An export that fails before it has written this much is refused with the reason, instead of being cut off."""
 INCOMPLETE = b'\n"INCOMPLETE: this export has failed\n'
 """Ends a failed export. YAML that is only cut off would be valid, but not with an open quote."""
 
@@ -88,18 +90,20 @@ async def export(
     replacements = replacements or Replacements()
     writer = WRITERS[options.format](options)
     walk = walk or TreeWalk(reads, options.path, data=True, acls=options.acl)
-    has_written_header = False
+    piece = writer.write_header()
+    has_started = False
     try:
         async for batch in _read_batches_across_outages(reads, walk, wait_s):
-            if not has_written_header:
-                has_written_header = True
-                yield writer.write_header()
             replacements.add(batch, options)
-            yield await asyncio.to_thread(writer.write_znodes, batch)
+            piece += await asyncio.to_thread(writer.write_znodes, batch)
+            has_started = has_started or len(piece) >= FIRST_PIECE_BYTES
+            if has_started:
+                yield piece
+                piece = b""
         missing = {"denied": walk.denied, "too_large": walk.too_large, "gone": walk.gone}
-        yield await asyncio.to_thread(writer.write_footer, missing, replacements)
+        yield piece + await asyncio.to_thread(writer.write_footer, missing, replacements)
     except Exception:
-        if has_written_header:
+        if has_started:
             yield INCOMPLETE
         raise
     finally:
@@ -284,6 +288,7 @@ class ZipWriter:
         return self._sink.take_written()
 
     def close(self) -> None:
+        self._zip.fp = None  # or an unfinished zip would write its directory when it's collected
         self._index.close()
 
 

@@ -24,7 +24,7 @@ from kazoo.exceptions import NoAuthError
 
 from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
-from zkdash.common.storable import to_storable_text
+from zkdash.common.storable import is_shortened, to_storable_text
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import (
     NO_ZXID,
@@ -254,7 +254,7 @@ class ListeningRecorder(Recorder):
 
         resolve_gap: Callable[[], Awaitable[None]]
         if after_zxid == self._last_received_zxid:
-            resolve_gap = self._delete_open_gaps  # the ensemble sends everything that was missed
+            resolve_gap = self._resume  # the ensemble sends everything that was missed
         else:
             resolve_gap = partial(self._reread_subtrees, after_zxid, since=self._last_received_at)
 
@@ -586,8 +586,11 @@ class ListeningRecorder(Recorder):
         await queries.open_gap(connection, self._cluster_name, root, gap_start)
         return gap_start
 
-    async def _delete_open_gaps(self) -> None:
-        """Delete the gap that was opened when the connection was lost, because no transaction was missed."""
+    async def _resume(self) -> None:
+        """Delete the gap that was opened when the connection was lost, because no transaction was missed.
+
+        After a start, also ask which znodes are readable. One may be deleted too soon after its next write to ask then.
+        """
 
         async def delete_gaps(connection: Connection) -> None:
             for root in self._roots:
@@ -595,6 +598,9 @@ class ListeningRecorder(Recorder):
 
         await self._run_in_store_with_retries(delete_gaps)
         self.publish_update()
+        if self._readable.is_empty and (known := [path for path in self._known_znodes if not is_shortened(path)]):
+            answers = await self._ask_if_readable(known)
+            self._readable.note_readable(path for path, is_readable in answers.items() if is_readable)
 
     async def _reread_subtrees(self, until_zxid: int, since: int | None) -> None:
         """Read the subtrees and record what has changed since a time (UTC ms).

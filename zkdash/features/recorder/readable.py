@@ -28,6 +28,10 @@ class ReadableZnodes:
         """The ACL as it was sent, or a placeholder for one that zkdash hasn't seen."""
         self._is_readable_by_acl: LRUCache[Hashable, bool] = LRUCache(MAX_ZNODES)
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._acl_by_path
+
     def note_readable(self, znode_paths: Iterable[str]) -> None:
         self._acl_by_path.update(dict.fromkeys(znode_paths, OPEN_TO_ALL))
 

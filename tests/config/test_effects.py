@@ -210,6 +210,11 @@ def test_denial_covers_other_capitals_unless_a_cluster_has_its_own(load):
     assert load(f"{CLUSTERS}[zookeeper:Prod] | servers = zk3 | {DENIAL} | users = * | clusters = Prod").lets_read("eve")
 
 
+def test_denial_with_only_an_excepted_cluster_covers_the_others(load):
+    effect = load(f"{DENIAL} | users = * | clusters = !dev")
+    assert (effect.lets_read("eve"), effect.lets_read("eve", cluster="dev")) == (False, True)
+
+
 def test_denied_path_that_begins_with_that_of_a_cluster_is_only_read_anew_there(load):
     effect = load(f"{CLUSTERS}{KAFKA} | {DENIAL} | users = eve | paths = /kafka/config")
     asked = [

@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import nullcontext
 from html import unescape
 from unittest.mock import AsyncMock
 
@@ -20,7 +21,7 @@ from tests.support.website.watching import watched
 from zkdash.common.clock import now_ms
 from zkdash.features.recorder.changes import KnownZnode
 from zkdash.features.recorder.subtree import record_differences
-from zkdash.znodes.export import ExportOptions, export
+from zkdash.znodes.export import ExportOptions, export, refuse_huge_lists
 from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.zookeeper.bulk_reads import BulkReads
 
@@ -113,6 +114,17 @@ async def test_znode_and_export_are_refused_until_the_list_is_asked_for(site):
         exported = json.loads(await read(root, find_link(await question.text(), "Export anyway")))
 
     assert (len(exported["znodes"]), "acl" in exported["znodes"][0]) == (31, False)
+
+
+@pytest.mark.parametrize(("most", "is_refused"), [(29, True), (30, False)])
+async def test_list_deep_in_the_tree_is_found_before_the_export_starts(site, tree, most, is_refused):
+    for number in range(30):
+        tree.make(f"/{CHILD}/deep/queue/{number}")
+    cluster = site.platform.clusters.all["prod"]
+    cluster.max_unasked_children = most
+
+    with pytest.raises(HugeListFound, match="deep/queue has") if is_refused else nullcontext():
+        await refuse_huge_lists(BulkReads(cluster), f"/{CHILD}")
 
 
 @pytest.mark.parametrize(("name", "parse"), [("yaml", yaml.safe_load), ("json", json.loads)])

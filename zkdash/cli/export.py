@@ -168,7 +168,7 @@ async def _export_live_tree(
         walk = TreeWalk(reader, export_options.path, data=True, acls=export_options.acl)
         replacements = Replacements()
         try:
-            await refuse_huge_lists(reader, export_options.path, wait_s)
+            await refuse_huge_lists(reader, export_options.path)
             await _write_chunks(export(reader, export_options, walk, wait_s, replacements), output)
         except ClusterUnavailable as error:
             raise StartError(f"{error}{_describe_progress(walk)}") from None

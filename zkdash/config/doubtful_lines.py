@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from fnmatch import fnmatchcase
 
+from zkdash.common.globs import is_listed
 from zkdash.common.paths import is_within
 from zkdash.common.words import listed
 from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, AccessConfig, GrantConfig, resolve_clusters
@@ -91,10 +91,13 @@ def _widen_people(document: Document, denial: GrantConfig) -> GrantConfig:
 
 
 def _widen_clusters(denial: GrantConfig, clusters: Sequence[ClusterConfig]) -> GrantConfig:
-    """If Prod matches no cluster, it means prod."""
+    """If Prod matches no cluster, it means prod. Nothing but exceptions, such as !dev, mean all other clusters."""
     names = [name for cluster in clusters for name in (cluster.name, *cluster.former_names)]
-    unmatched = [each for each in denial.selector.name_patterns if not any(fnmatchcase(name, each) for name in names)]
-    meant = [name for name in names if any(fnmatchcase(name.casefold(), each.casefold()) for each in unmatched)]
+    unmatched = [each.casefold() for each in denial.selector.name_patterns if not is_listed(names, [each])]
+    meant = [name for name in names if is_listed([name.casefold()], unmatched)]
+    exclusions = denial.selector.exclusions
+    if exclusions and len(exclusions) == len(denial.selector.name_patterns):
+        meant += [cluster.name for cluster in clusters if not is_listed([cluster.name], exclusions)]
     if not meant:
         return denial
     unlikely = dict(denial.unlikely)

@@ -12,15 +12,17 @@ import math
 import re
 import time
 import zipfile
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import partial
+from itertools import islice
 from typing import Any
 from urllib.parse import quote
 
 import orjson
 
+from zkdash.common.priority import in_slices
 from zkdash.common.words import count, listed
 from zkdash.znodes import stat
 from zkdash.znodes.data_view import encode_for_json
@@ -29,7 +31,7 @@ from zkdash.znodes.jobs import ResultFile
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.stat import hex_id
 from zkdash.znodes.walk import TreeWalk, WalkedZnode
-from zkdash.zookeeper import ClusterUnavailable
+from zkdash.zookeeper import ClusterUnavailable, HugeList, paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 SAFE_IN_FILE_NAMES = " !#$&'()+,-=@[]^_`{}~.;"
@@ -42,6 +44,8 @@ MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 MAX_LOOK_AHEAD_S = 20.0
 """How long to look for huge lists before an export starts. Proxies give up on a silent server after a minute."""
+MAX_PARENTS = 200_000
+"""How many paths wait in memory meanwhile. What is below further ones isn't looked at."""
 FIRST_PIECE_BYTES = 16 * 1024
 """An export that fails before it has written this much is refused with the reason, instead of being cut off."""
 INCOMPLETE = b'\n"INCOMPLETE: this export has failed\n'
@@ -110,18 +114,24 @@ async def export(
         writer.close()
 
 
-async def refuse_huge_lists(reads: BulkReads, root: str, wait_s: float) -> None:
-    """Raise HugeListFound before an export starts that would end at such a list. Raises the same as `export`."""
+async def refuse_huge_lists(reads: BulkReads, root: str) -> None:
+    """Raise HugeListFound before an export starts that would end at such a list. Raises ClusterUnavailable.
+
+    It lists the tree level by level, until too few znodes are left to make up one. That usually spares the leaves.
+    """
     if reads.max_children == math.inf:
         return
-    znode_count = await reads.count_subtree(root)
-    if znode_count is not None and znode_count <= reads.max_children + 1:
-        return
-
-    with suppress(TimeoutError):
-        async with asyncio.timeout(MAX_LOOK_AHEAD_S):
-            async for _ in _read_batches_across_outages(reads, TreeWalk(reads, root, data=False), wait_s):
-                pass
+    unlisted_count = await reads.count_subtree(root) or math.inf
+    parents = deque([root])
+    ends_at = time.monotonic() + MAX_LOOK_AHEAD_S
+    while parents and unlisted_count > reads.max_children and time.monotonic() < ends_at:
+        for answer in await reads.first_children(list(islice(parents, reads.size))):
+            parent = parents.popleft()
+            if isinstance(answer, HugeList):
+                raise HugeListFound(parent, answer.child_count)
+            if isinstance(answer, list):
+                unlisted_count -= len(answer)
+                parents += [paths.join(parent, name) async for name in in_slices(answer[: MAX_PARENTS - len(parents)])]
 
 
 async def export_known(

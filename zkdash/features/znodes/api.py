@@ -454,7 +454,7 @@ async def _stream_live_export(
                 text=f"A zip can hold at most {MAX_ZIPPED_ZNODES:,} znodes. Use json or yaml, or a smaller subtree."
             )
 
-    await refuse_huge_lists(bulk_reader, options.path, wait_s)
+    await refuse_huge_lists(bulk_reader, options.path)
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
         request, CONTENT_TYPES[options.format], export(bulk_reader, options, wait_s=wait_s), options.file_name

@@ -194,6 +194,24 @@ def test_doubtful_denial_covers_those_without_groups(load, lines, is_denied):
     assert load(f"{DENIAL} | {lines}").denies("bob") == is_denied
 
 
+@pytest.mark.parametrize(
+    ("earlier", "later", "denied"),
+    [
+        ("users = bob | paths = /a", "role = none | users = eve | paths = /b", ["bob/a", "eve/b"]),
+        ("users = bob | paths = /a", "role = none | users = eve", ["bob/a", "eve/a", "eve/b"]),
+        ("users = bob | paths = /a", "role = viewer | users = eve", ["bob/a"]),
+        ("users = bob | paths = /a", "users = eve", ["bob/a", "eve/a"]),
+        ("paths = /a", "users = eve", ["eve/a"]),
+        ("users = bob | paths = no path", "paths = /b", ["bob/b"]),
+    ],
+)
+def test_denial_outlasts_a_section_with_its_name_in_a_folder(load, earlier, later, denied):
+    for first_file in ("", "FILE"):
+        effect = load(f"{PROXY} | {first_file}[grant:no] | role = none | {earlier} | FILE[grant:no] | {later}")
+        asked = [(user, path) for user in ("bob", "eve") for path in ("/a", "/b")]
+        assert [user + path for user, path in asked if effect.denies(user, path=path)] == denied
+
+
 def test_excepted_path_takes_the_access_of_the_path_above_it(load):
     effect = load(f"{GRANT} | users = * | paths = /a, /b |   !/a/keys | {VIEW} | paths = /a |   !/a/keys")
     assert [effect.lets_read("eve", path=path) for path in ("/a/keys", "/b")] == [False, True]

@@ -7,7 +7,7 @@ import re
 import stat
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network
@@ -319,7 +319,8 @@ def read_access(
     reader = SectionReader(document, "access", options_of(AccessConfig))
     sections = document.list_sections(GRANT_PREFIX)
     grants = tuple(resolve_clusters(_read_grant(document, section), clusters) for section in sections)
-    config = AccessConfig(**reader.fields(AccessConfig), grants=grants)
+    unmerged = [resolve_clusters(denial, clusters) for denial in _read_unmerged_denials(document)]
+    config = AccessConfig(**reader.fields(AccessConfig), grants=tuple(dict.fromkeys([*grants, *unmerged])))
 
     if config.sign_in == "proxy" and not config.proxies and not reader.has("proxy_addresses"):
         reader.error("proxy_addresses", "set the proxy's addresses, such as 127.0.0.1")
@@ -456,6 +457,17 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
         if getattr(spelled, key) == getattr(grant, key):  # otherwise its advice would undo the exception
             warn_of_unclear_grant(reader, key, list_type)
     return spelled
+
+
+def _read_unmerged_denials(document: Document) -> Iterator[GrantConfig]:
+    """A file in a folder may not know of the others. So a denial that it's merged with also applies as written."""
+    folder_files = document.list_files_in_folders()
+    for written in document.merged_grants:
+        if written.replaced_at.file in folder_files:
+            alone = Document(values={written.section: dict(written.settings)})
+            grant = _read_grant(alone, written.section)
+            if grant.role == "none" and not alone.errors:
+                yield grant
 
 
 def _spell_exceptions(names: Sequence[str], text: str) -> tuple[str, ...]:

@@ -89,7 +89,7 @@ def warn_of_lost_protection(document: Document, config: Config) -> None:
 # Which lines count
 
 
-def _find_merged_sections(document: Document, _config: Config) -> Iterator[Finding]:
+def _find_merged_sections(document: Document, config: Config) -> Iterator[Finding]:
     """An included file may well override the main one's receiver, but two included files rarely know of each other."""
     included_files = set(map(str, document.included_texts))
     for (section, key), place in document.replaced_locations.items():
@@ -99,7 +99,8 @@ def _find_merged_sections(document: Document, _config: Config) -> Iterator[Findi
         is_weighty = key == "servers" or section.startswith(GRANT_PREFIX)
         is_surprising = (document.location(section, key) if is_weighty else place).file in included_files
         if is_named and key in _KEYS_THAT_TELL_SECTIONS_APART and is_surprising:
-            advice = f"both files' sections are merged, so this replaces {place}: rename one, or remove that line"
+            effect = "adds to" if _is_kept_denial(config, section) else "replaces"
+            advice = f"both files' sections are merged, so this {effect} {place}: rename one, or remove that line"
             yield Finding(section, key, advice, is_secret=key in ("url", "command"))
 
     for section in document.list_sections(GRANT_PREFIX):
@@ -108,6 +109,11 @@ def _find_merged_sections(document: Document, _config: Config) -> Iterator[Findi
         if has_both and users.file != groups.file and not included_files.isdisjoint((users.file, groups.file)):
             advice = f"this is merged with the grant in {groups}, so both have the same role and clusters: rename one"
             yield Finding(section, "users", advice)
+
+
+def _is_kept_denial(config: Config, section: str) -> bool:
+    roles = [grant.role for grant in config.access.grants if GRANT_PREFIX + grant.name == section]
+    return "none" in roles[1:]
 
 
 # Who gets in

@@ -78,6 +78,8 @@ class Document:
     """Named clusters as they were before a later file gave them servers."""
     replaced_masks: list[ReplacedSection] = field(default_factory=list, repr=False)
     """Each option of [masking] that a later file has set again."""
+    merged_grants: list[ReplacedSection] = field(default_factory=list, repr=False)
+    """Where several files have a grant: what it was before each further file, and what that file says alone."""
     displaced_sections: list[str] = field(default_factory=list)
     """The sections that displaced.py has added."""
     sign_in_files: tuple[Path, ...] = ()
@@ -145,7 +147,7 @@ class Document:
 
 @dataclass(frozen=True, slots=True)
 class ReplacedSection:
-    """Options with their locations. `place` has the servers or a mask, and `replaced_at` what displaces that."""
+    """Options with their locations. `place` has servers, a mask or a grant, and `replaced_at` what displaces it."""
 
     section: str
     settings: dict[str, str | None] = field(repr=False)
@@ -225,7 +227,7 @@ def read(
 
     for section, key in _list_options(document):
         _clean_option(document, section, key, forms_by_section[section])
-    for replaced in (*document.replaced_sections, *document.replaced_masks):
+    for replaced in (*document.replaced_sections, *document.replaced_masks, *document.merged_grants):
         _expand_replaced_section(document, replaced, environ, forms_by_section[replaced.section])
 
     expanded = {}
@@ -503,6 +505,9 @@ class _FileParser:
         for (section, key), lines in self._value_lines.items():
             if section.startswith("zookeeper:") and key in _KEYS_WITH_SERVERS:
                 self._note_replaced_section(section, key, "".join(lines))
+        for section in dict.fromkeys(section for section, _ in self._value_lines):
+            if section.startswith("grant:") and self._document.section(section):
+                self._note_merged_grant(section)
         for (section, key), lines in self._value_lines.items():
             self._set_option(section, key, "\n".join(lines).rstrip())
 
@@ -520,6 +525,19 @@ class _FileParser:
         replaced_at = SourceLocation(self._file, self._first_line_numbers[section, key])
         replaced = ReplacedSection(section, settings, locations, locations[earlier_key], replaced_at)
         document.replaced_sections.append(replaced)
+
+    def _note_merged_grant(self, section: str) -> None:
+        document = self._document
+        earlier = dict(document.section(section))
+        own: dict[str, str | None] = {
+            key: "\n".join(lines).rstrip() for (each, key), lines in self._value_lines.items() if each == section
+        }
+        there = document.location(section, next(iter(earlier)))
+        here = SourceLocation(self._file, self._first_line_numbers[section, ""])
+        document.merged_grants += [
+            ReplacedSection(section, earlier, dict.fromkeys(earlier, there), there, here),
+            ReplacedSection(section, own, dict.fromkeys(own, here), here, here),
+        ]
 
     def _set_option(self, section: str, key: str, text: str) -> None:
         document = self._document

@@ -270,7 +270,6 @@ class ShareLinks:
         self._normalize = normalize
         self._find_last_grants = find_last_grants
         self._unsaved_revocations: dict[int, _Revocation] = {}
-        """Whether links from zkdash 1.3 or earlier may exist, which show the notes of acknowledgements."""
         self._unsaved_visits = Counter[int]()
         self._last_visit_at: dict[int, int] = {}
         self._last_visit_by_section: dict[str, int] = {}

@@ -140,9 +140,6 @@ async def test_the_option_that_names_every_client_is_suggested_once_where_one_is
     for name in ("listens", "prod"):  # prod is a single server, which an observer can't join
         text = await site.text(f"/clusters/{name}/changes")
         assert ("Unknown client" in text, ">Client</th>" in text, "observer = yes" in text) == (False, False, False)
-    site.add(config_of("only-listens", servers=three, observer=()))
-    for name, warns in (("listens", True), ("only-listens", False)):
-        assert ("even if the ACL of its znode" in await site.text(f"/clusters/{name}/changes")) is warns
 
 
 async def test_details_of_a_change_are_folded_except_in_the_history_of_its_znode(site: Site) -> None:

@@ -8,14 +8,16 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fakes.access import FakeAccess, someone
 from tests.support.fakes.broken_store import lose_tables
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
-from tests.support.website.share_links import date_back_links, share, share_as_of_1_3
+from tests.support.website.share_links import share, share_as_of_1_3
 from tests.support.website.site import READS, Site, message, message_with, running_site
+from zkdash.access.permissions import Role
 
 
 @pytest.fixture
@@ -51,7 +53,7 @@ async def test_counts_events_and_notes_follow_the_filter(shared_site: Site, kind
 
     assert html.count("Acknowledged by") == 1
     assert "<strong>acme</strong>" in html
-    assert "restarting it" in html
+    assert "restarting it" not in html
     assert "rival" not in html
     assert "paid" not in html
 
@@ -109,28 +111,23 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
             await lose(site, *names)
             await until(are_both_notified)
 
-            for url in (
-                "/?q=",
-                "/alerts?cluster=",
-                "/alerts/history?cluster=",
-                "/alerts/incidents/1?cluster=",
-                "/clusters/",
-            ):
-                link = await share_as_of_1_3(site, f"{url}acme")
-                if url.startswith("/alerts/incidents/"):  # since 1.3, it shows its outage, without any route
-                    assert "zqout" not in await site.text(await share_as_of_1_3(site, f"{url}acme", "fixed"))
-                    await date_back_links(site)
-                html = await site.text(link)
+            urls = ("/?q=", "/alerts?cluster=", "/alerts/history?cluster=", "/alerts/incidents/1?cluster=")
+            for url in (*urls, "/clusters/", "/timeline?view=outages&q="):
+                for kind in ("live", "fixed"):
+                    text = Page(await site.text(await share_as_of_1_3(site, f"{url}acme", kind))).text
+                    assert not re.search(r"\bops\b|zqout", text), url
+
+            site.platform.access = FakeAccess()
+            site.platform.access.person = someone(Role.VIEWER, "acme")
+            for url in (*urls, "/clusters/"):
+                html = await site.text(f"{url}acme")
                 assert "Notified ops" in " ".join(Page(html).text.split()), url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
-            assert "zqout" not in await site.text(await share_as_of_1_3(site, "/timeline?q=acme&view=outages"))
 
+            site.platform.access.person = someone(Role.VIEWER, "unrouted")
             for url in ("/?q=unrouted", "/alerts?cluster=unrouted", "/alerts/incidents/1?cluster=unrouted"):
-                link = await share_as_of_1_3(site, url)
-                if url.startswith("/alerts/incidents/"):
-                    await date_back_links(site)
-                assert "No matching route that you can see" in await site.text(link), url
+                assert "No matching route that you can see" in await site.text(url), url
 
 
 async def test_shared_alerts_do_not_claim_that_nothing_was_or_will_be_sent(tmp_path: Path) -> None:

@@ -23,6 +23,7 @@ from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.config.access import AccessConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.sharing import status
@@ -75,6 +76,7 @@ async def test_public_status_page_shows_only_the_status(site: Site) -> None:
 
 
 async def test_private_status_page_requires_sign_in(site: Site) -> None:
+    site.platform.access.config = AccessConfig(sign_in="basic")
     for path in ("/status/house/feed.atom", "/status/house/badge.svg", "/status/nowhere/badge.svg"):
         assert "Sign in to see this." in await site.text(path, 401)
     for path in ("/status/house", "/status/nowhere"):

@@ -40,7 +40,7 @@ def creating_links_of_edition(edition: int) -> Iterator[None]:
 
 
 async def share_as_of_1_3(site: Site, of: str, kind: str = "live") -> str:
-    """Like `share`, for a link that shows remarks, receivers and clients."""
+    """Like `share`, for a link that zkdash 1.3 has created."""
     with creating_links_of_edition(SECOND_EDITION):
         return await share(site, of, kind)
 

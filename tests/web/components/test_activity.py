@@ -152,7 +152,7 @@ async def test_servers_of_hidden_clusters_have_no_rows(shared_site: Site) -> Non
 
 @READS
 async def test_links_of_released_versions_get_no_changes_of_servers(shared_site: Site) -> None:
-    policy = choose_page_policy(THIRD_EDITION, is_about_clients=False, is_about_alert=False)
+    policy = choose_page_policy(THIRD_EDITION, is_about_clients=False)
     permissions = replace(see(shared_site).permissions, policy=policy)
     address, _problems = parse_address(URL("?view=events").query)
 

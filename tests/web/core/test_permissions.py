@@ -13,6 +13,7 @@ from tests.support.fakes.access import FakeAccess, someone
 from tests.support.website.routes import ROLES_OF_ROUTES
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Grant, Permissions, Person, Role
+from zkdash.config.access import AccessConfig
 from zkdash.web.core import REQUIRED_ROLES
 from zkdash.web.core.actions import build_actions_stylesheet, can_operate
 from zkdash.web.core.assets import get_assets
@@ -38,6 +39,7 @@ async def test_every_route_declares_its_required_role(site: Site) -> None:
 
 @READS
 async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
+    site.platform.access.config = AccessConfig(sign_in="basic")
     site.platform.access.person = None
     for path in ("/healthz", "/readyz"):
         await site.text(path)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 from sqlalchemy import update
 
@@ -11,10 +13,12 @@ from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
 from tests.support.website.share_links import share, share_as_of_1_3
 from tests.support.website.site import running_site
+from zkdash.access.policies import ReaderPolicy
 from zkdash.store.schema import shares
 
 CLUSTERS = ("payroll", "shop-eu", "shop-us")
 OF_NEIGHBOUR = ("payroll", "payroll-pager", "salaries")
+IN_NO_LINK = ("-pager", "salaries", "restarting it")
 
 
 @pytest.fixture
@@ -31,6 +35,12 @@ async def site(tmp_path):
             yield running
 
 
+def list_alerting_clusters(html):
+    """The page's title and filter come before the first alert, and may name clusters too."""
+    alerts = Page(html).text.partition("Unreachable")[2]
+    return [name for name in CLUSTERS if name in alerts]
+
+
 async def change_links(site, **columns):
     async with site.platform.store.begin() as connection:
         await connection.execute(update(shares).values(**columns))
@@ -42,8 +52,8 @@ async def test_filter_over_two_ensembles_leaves_out_only_the_neighbour(site, kin
     for url in ("/alerts?q=shop", "/alerts?q=Critical+SHOP", f"/alerts?{both}", f"/alerts/history?{both}"):
         html = await site.text(await share_as_of_1_3(site, url, kind))
 
-        assert [text for text in OF_NEIGHBOUR if text in html] == [], url
-        assert [text for text in ("shop-eu-pager", "shop-us-pager", "restarting it") if text not in html] == [], url
+        assert [text for text in (*OF_NEIGHBOUR, *IN_NO_LINK) if text in html] == [], url
+        assert list_alerting_clusters(html) == ["shop-eu", "shop-us"], url
 
 
 @pytest.mark.parametrize("kind", ["live", "fixed"])
@@ -51,7 +61,8 @@ async def test_filter_that_matches_both_chroots_shows_both(site, kind):
     for url in ("/alerts?q=critical", "/alerts?q=shop-eu+payroll"):
         html = await site.text(await share_as_of_1_3(site, url, kind))
 
-        assert [text for text in (*OF_NEIGHBOUR, "shop-eu-pager") if text not in html] == [], url
+        assert {"payroll", "shop-eu"} <= set(list_alerting_clusters(html)), url
+        assert [text for text in IN_NO_LINK if text in html] == [], url
 
 
 async def test_resolved_problem_leaves_out_the_neighbour(site):
@@ -67,7 +78,9 @@ async def test_resolved_problem_leaves_out_the_neighbour(site):
 
 
 async def test_stored_snapshot_loses_the_neighbour(site):
-    link = await share_as_of_1_3(site, "/alerts?q=critical", "fixed")
+    policy_of_1_3 = ReaderPolicy(remarks=True, receivers=True, clients=True, advice=True)
+    with patch("zkdash.features.sharing.pages.choose_page_policy", return_value=policy_of_1_3):
+        link = await share_as_of_1_3(site, "/alerts?q=critical", "fixed")
     await change_links(site, address="/alerts?q=shop")  # 1.3.0 stored the same rows for both
 
     html = await site.text(link)

@@ -13,6 +13,7 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.cli.backup_files import collect_files
@@ -36,6 +37,15 @@ NICENESS = 10
 _ACCESS_OF_OTHERS = stat.S_IRWXG | stat.S_IRWXO
 
 
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The user's own configuration, and the database and the files that it leads to. Those may be damaged."""
+
+    document: Document
+    store_url: str
+    files: SetupFiles | None
+
+
 def parser() -> Parser:
     parser = Parser(prog="zkdash backup", description=__doc__)
     parser.add_argument("file", metavar="FILE", help="the backup file, which is overwritten; - for standard output")
@@ -49,29 +59,28 @@ def add_store_options(parser: Parser) -> None:
     parser.add_argument("--store", metavar="URL", help="the database, like [store] url: sqlite:///zkdash.sqlite")
 
 
-def read_own_files(options: argparse.Namespace) -> tuple[Document, str, SetupFiles | None]:
-    """Return the user's files, the database's URL and the files beside it. Those may be missing or damaged."""
+def read_installed(options: argparse.Namespace) -> Installed:
     environ = build_command_environment(options)
 
-    def read_valid() -> tuple[Document, str, SetupFiles | None]:
+    def read_valid() -> Installed:
         document = read(get_config_files(options), environ, find_forms)
         if options.store is not None:
             document.override("store", "url", options.store, source="--store")
         url = read_store(document, environ).url
         if document.errors:
             raise ConfigError(tuple(document.errors), {})
-        return document, url, find_setup_files(url, environ)
+        return Installed(document, url, find_setup_files(url, environ))
 
     return read_or_report(read_valid)
 
 
 def run(options: argparse.Namespace) -> int:
-    document, url, own_files = read_own_files(options)
-    database = database_file(url)
+    installed = read_installed(options)
+    database = database_file(installed.store_url)
     with suppress(PermissionError):  # a hardened systemd unit forbids it
         os.nice(NICENESS)
 
-    files = collect_files(own_files) if own_files else []
+    files = collect_files(installed.files) if installed.files else []
     if options.file != "-":
         back_up(database, Path(options.file), files)
         say(f"Backed up {database} to {options.file}")
@@ -83,7 +92,7 @@ def run(options: argparse.Namespace) -> int:
     notes = [f"The backup has secrets. {protection}"]
     if files:
         notes.append(f"It includes {', '.join(file.name for file in files)}.")
-    if document.files:
+    if installed.document.files:
         notes.append("Your own configuration, and the files that it names, aren't in it.")
     sys.stderr.write(f"zkdash: {' '.join(notes)}\n")
     return 0

@@ -12,15 +12,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from zkdash.cli.backup import add_store_options, read_own_files
+from zkdash.cli.backup import Installed, add_store_options, read_installed
 from zkdash.cli.backup_files import check_saved_sections_are_configured, restore_files
 from zkdash.cli.program import Parser, say
 from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.progress import TerminalProgress
 from zkdash.common.words import count
-from zkdash.config.ini import Document
-from zkdash.config.sign_in_file import SetupFiles
 from zkdash.store import Store, sign_in_setup
 from zkdash.store.backup import check_backup, database_file, read_backed_up_files, restore
 from zkdash.store.errors import StoreUnavailable
@@ -41,8 +39,8 @@ def parser() -> Parser:
 
 
 def run(options: argparse.Namespace) -> int:
-    document, url, files = read_own_files(options)
-    store = Store(url)
+    installed = read_installed(options)
+    store = Store(installed.store_url)
     if options.set_aside:
         _set_tables_aside(store)
         return 0
@@ -50,12 +48,12 @@ def run(options: argparse.Namespace) -> int:
     with _open_backup(options.file) as backup:
         source = "standard input" if backup != options.file else str(backup)
         if store.is_sqlite:
-            access = _restore_sqlite(backup, source, database_file(url), files)
+            access = _restore_sqlite(backup, source, installed)
         else:
-            access = _fill_postgresql(backup, source, store, files, document)
+            access = _fill_postgresql(backup, source, store, installed)
 
-    has_own_sign_in = (document.section("access").get("sign_in") or "none").lower() != "none"
-    if files and files.sign_in.exists() and not has_own_sign_in:
+    has_own_sign_in = (installed.document.section("access").get("sign_in") or "none").lower() != "none"
+    if installed.files and installed.files.sign_in.exists() and not has_own_sign_in:
         asyncio.run(_require_sign_in(store))
     _report_access(access)
     _report_silences(access.silences)
@@ -87,7 +85,8 @@ def _open_backup(file: Path) -> Iterator[Path]:
             raise StartError(str(error).replace(str(copy), "standard input")) from error
 
 
-def _restore_sqlite(backup: Path, source: str, database: Path, files: SetupFiles | None) -> RestoredAccess:
+def _restore_sqlite(backup: Path, source: str, installed: Installed) -> RestoredAccess:
+    database, files = database_file(installed.store_url), installed.files
     report = restore(backup, database)
 
     say(f"Restored {database} from {source}.")
@@ -98,13 +97,12 @@ def _restore_sqlite(backup: Path, source: str, database: Path, files: SetupFiles
     return report.access
 
 
-def _fill_postgresql(
-    backup: Path, source: str, store: Store, files: SetupFiles | None, document: Document
-) -> RestoredAccess:
+def _fill_postgresql(backup: Path, source: str, store: Store, installed: Installed) -> RestoredAccess:
     from zkdash.store.move import move_to_postgresql  # loads asyncpg, which is slow
 
     check_backup(backup, may_be_newer=False)
-    check_saved_sections_are_configured(read_backed_up_files(backup), files.saved if files else None, document)
+    saved_file = installed.files.saved if installed.files else None
+    check_saved_sections_are_configured(read_backed_up_files(backup), saved_file, installed.document)
     with TerminalProgress() as progress:
         report = asyncio.run(move_to_postgresql(backup, store, progress))
 

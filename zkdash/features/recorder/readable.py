@@ -7,6 +7,8 @@ open, and once for each znode whose ACL zkdash hasn't seen. Where that leaves a 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Sequence
+from itertools import chain
+from typing import NamedTuple
 
 from cachetools import LRUCache
 
@@ -18,6 +20,11 @@ type Ask = Callable[[Collection[str]], Awaitable[dict[str, bool]]]
 
 _MAX_ASKED_FOR_ACL = 3
 """For how many znodes with the same ACL a server is asked, because some may be gone by then."""
+
+
+class _ProtectedWrite(NamedTuple):
+    write: ZnodeWrite
+    acl: Hashable
 
 
 class ReadableZnodes:
@@ -37,19 +44,23 @@ class ReadableZnodes:
 
     async def withhold_denied(self, transactions: Sequence[Transaction], ask: Ask) -> list[Transaction]:
         """Return the transactions, in which each value that zkdash may not read `is_withheld`."""
-        writes = [write for transaction in transactions for write in transaction.writes or ()]
-        acls = list(map(self._follow_acl, writes))
-        if acl_by_asked_path := self._choose_znodes_to_ask_for(writes, acls):
+        protected = [self._protect(transaction) for transaction in transactions]
+        if acl_by_asked_path := self._choose_znodes_to_ask_for(chain.from_iterable(protected)):
             for path, is_readable in (await ask(acl_by_asked_path)).items():
                 self._is_readable_by_acl[acl_by_asked_path[path]] = is_readable
 
-        may_read = iter([acl == OPEN_TO_ALL or self._is_readable_by_acl.get(acl, False) for acl in acls])
         return [
-            each._replace(
-                writes=each.writes and tuple(one if next(may_read) else _withhold(one) for one in each.writes)
-            )
-            for each in transactions
+            transaction._replace(writes=tuple(map(self._withhold_if_denied, writes))) if writes else transaction
+            for transaction, writes in zip(transactions, protected, strict=True)
         ]
+
+    def _protect(self, transaction: Transaction) -> list[_ProtectedWrite]:
+        return [_ProtectedWrite(write, self._follow_acl(write)) for write in transaction.writes or ()]
+
+    def _withhold_if_denied(self, protected: _ProtectedWrite) -> ZnodeWrite:
+        if protected.acl == OPEN_TO_ALL or self._is_readable_by_acl.get(protected.acl):
+            return protected.write
+        return protected.write._replace(value=None, is_withheld=True)
 
     def _follow_acl(self, write: ZnodeWrite) -> Hashable:
         """Return the ACL that protects what was written."""
@@ -60,13 +71,10 @@ class ReadableZnodes:
             self._acl_by_path[write.path] = write.readers
         return self._acl_by_path.setdefault(write.path, object())
 
-    def _choose_znodes_to_ask_for(self, writes: Sequence[ZnodeWrite], acls: Sequence[Hashable]) -> dict[str, Hashable]:
+    def _choose_znodes_to_ask_for(self, writes: Iterable[_ProtectedWrite]) -> dict[str, Hashable]:
+        last_acl_by_path = {each.write.path: each.acl for each in writes}
         paths_by_acl: dict[Hashable, list[str]] = {}
-        for path, acl in {write.path: acl for write, acl in zip(writes, acls, strict=True)}.items():  # the last of each
+        for path, acl in last_acl_by_path.items():
             if acl != OPEN_TO_ALL and acl not in self._is_readable_by_acl:
                 paths_by_acl.setdefault(acl, []).append(path)
         return {path: acl for acl, paths in paths_by_acl.items() for path in paths[-_MAX_ASKED_FOR_ACL:]}
-
-
-def _withhold(write: ZnodeWrite) -> ZnodeWrite:
-    return write._replace(value=None, is_withheld=True)

@@ -15,7 +15,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
-from tests.support.website.share_links import share, share_as_of_1_3
+from tests.support.website.share_links import date_back_links, share, share_as_of_1_3
 from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 
@@ -114,8 +114,12 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
             urls = ("/?q=", "/alerts?cluster=", "/alerts/history?cluster=", "/alerts/incidents/1?cluster=")
             for url in (*urls, "/clusters/", "/timeline?view=outages&q="):
                 for kind in ("live", "fixed"):
-                    text = Page(await site.text(await share_as_of_1_3(site, f"{url}acme", kind))).text
-                    assert not re.search(r"\bops\b|zqout", text), url
+                    html = await site.text(await share_as_of_1_3(site, f"{url}acme", kind))
+                    assert not re.search(r"\bops\b|zqout", html), url
+
+            link = await share_as_of_1_3(site, "/alerts/incidents/1?cluster=acme")
+            await date_back_links(site)  # up to 1.2, it shows the alert instead of its outage
+            assert not re.search(r"\bops\b|zqout", await site.text(link))
 
             site.platform.access = FakeAccess()
             site.platform.access.person = someone(Role.VIEWER, "acme")

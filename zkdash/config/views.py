@@ -45,10 +45,6 @@ def _looks_random(text: str) -> bool:
     return not (is_sequence or is_repetition or is_phrase)
 
 
-def _parse_paths(text: str) -> tuple[str, ...]:
-    return parse_granted_paths(text)
-
-
 @dataclass(frozen=True, slots=True)
 class ViewConfig:
     """A `[view:NAME]` section: a team view without an owner or an expiry."""
@@ -60,7 +56,7 @@ class ViewConfig:
     """The end of the view's URL, /s/SECRET: at least 32 random characters, as from openssl rand -hex 32. Required."""
     title: str = option("title", "", values.one_line)
     """The name that readers see. Empty: NAME."""
-    paths: tuple[str, ...] = option("paths", "", _parse_paths, form=Form.NAMES)
+    paths: tuple[str, ...] = option("paths", "", parse_granted_paths, form=Form.NAMES)
     """Show these znodes, their subtrees and their applications: paths, written as in a grant. Empty: no znodes.
     A subtree that is denied to anybody is only shown if you list it, too."""
     contact: str = option("contact", "", values.one_line)

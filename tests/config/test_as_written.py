@@ -136,7 +136,7 @@ def test_denied_paths_deny_what_was_meant_or_are_mentioned(configured: Configure
     assert config.access.grants[0].paths == ("/secrets,keys", "/secrets", "/keys")
     for written in ("/secrets,keys", "/secrets and /keys", "/secrets|/keys", "prod:/secrets"):
         assert "or begin each path with /" in configured(text.format(written)).warnings[0]
-    assert "(empty) matches no cluster" in configured(text.format("/x\nclusters =")).warnings[0]
+    assert "all clusters are denied" in configured(text.format("/x\nclusters =")).warnings[0]
     assert "is a single path" in configured("[rule:x]\npath = /a, /b\n").warnings[0]
     (warning,) = configured('[rule:x]\npath = /a\nwhen = data matches "^x$"\n').warnings
     assert "the quotes belong to the value" in warning

@@ -212,6 +212,12 @@ def test_denial_outlasts_a_section_with_its_name_in_a_folder(load, earlier, late
         assert [user + path for user, path in asked if effect.denies(user, path=path)] == denied
 
 
+@pytest.mark.parametrize(("role", "is_kept"), [("none", True), ("viewer", False)])
+def test_warning_of_merged_grants_says_if_a_denial_stays(load, role, is_kept):
+    warning = load(f"{GRANT} | role = {role} | users = bob | FILE[grant:g] | users = eve").config.warnings[-1]
+    assert ("The denial also applies" in warning) == is_kept
+
+
 def test_excepted_path_takes_the_access_of_the_path_above_it(load):
     effect = load(f"{GRANT} | users = * | paths = /a, /b |   !/a/keys | {VIEW} | paths = /a |   !/a/keys")
     assert [effect.lets_read("eve", path=path) for path in ("/a/keys", "/b")] == [False, True]
@@ -231,6 +237,16 @@ def test_denial_covers_other_capitals_unless_a_cluster_has_its_own(load):
 def test_denial_with_only_an_excepted_cluster_covers_the_others(load):
     effect = load(f"{DENIAL} | users = * | clusters = !dev")
     assert (effect.lets_read("eve"), effect.lets_read("eve", cluster="dev")) == (False, True)
+
+
+def test_empty_clusters_deny_all_and_grant_none(load):
+    denied = load(f"{DENIAL} | users = eve | clusters =")
+    assert (denied.lets_read("eve"), denied.lets_read("ada")) == (False, True)
+    assert ["all clusters are denied" in warning for warning in denied.config.warnings] == [True]
+
+    granted = load(f"{GRANT} | users = eve | clusters =")
+    assert not granted.lets_read("eve")
+    assert "(empty) matches no cluster" in granted.config.warnings[0]
 
 
 def test_denied_path_that_begins_with_that_of_a_cluster_is_only_read_anew_there(load):

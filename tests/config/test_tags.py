@@ -160,7 +160,7 @@ def test_included_file_cannot_change_a_denial_or_page_by_tags(configured, includ
     warning, *after_trust = configured(by_names).warnings
     assert "an included file changes a" in warning
     assert list(configured(f"{by_names}trust_included_tags = yes").warnings) == after_trust
-    assert ["this adds to" in each for each in after_trust] == ([True] if "users" in included else [])
+    assert ["this replaces" in each for each in after_trust] == ([True] if "users" in included else [])
 
 
 def test_main_configuration_can_trust_included_tags(configured):

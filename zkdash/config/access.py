@@ -319,7 +319,7 @@ def read_access(
     reader = SectionReader(document, "access", options_of(AccessConfig))
     sections = document.list_sections(GRANT_PREFIX)
     grants = tuple(resolve_clusters(_read_grant(document, section), clusters) for section in sections)
-    unmerged = [resolve_clusters(denial, clusters) for denial in _read_unmerged_denials(document)]
+    unmerged = [resolve_clusters(denial, clusters) for denial in read_unmerged_denials(document)]
     config = AccessConfig(**reader.fields(AccessConfig), grants=tuple(dict.fromkeys([*grants, *unmerged])))
 
     if config.sign_in == "proxy" and not config.proxies and not reader.has("proxy_addresses"):
@@ -369,7 +369,7 @@ def _warn_of_grant_without_effect(
         document.warn_of_section(section, advice)
         return
 
-    name_patterns = grant.selector.name_patterns if grant.clusters else ("(empty)",)
+    name_patterns = grant.selector.name_patterns if grant.clusters or grant.role == "none" else ("(empty)",)
     cluster_patterns = [name for name in name_patterns if not is_retired(name)]
     if grant.role == "none":  # it covers other capitals too
         folded_names = [name.casefold() for name in clusters]
@@ -459,7 +459,7 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
     return spelled
 
 
-def _read_unmerged_denials(document: Document) -> Iterator[GrantConfig]:
+def read_unmerged_denials(document: Document) -> Iterator[GrantConfig]:
     """A file in a folder may not know of the others. So a denial that it's merged with also applies as written."""
     folder_files = document.list_files_in_folders()
     for written in document.merged_grants:

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from zkdash.common.globs import is_listed
 from zkdash.common.paths import is_within
+from zkdash.common.selectors import ALL
 from zkdash.common.words import listed
 from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, AccessConfig, GrantConfig, resolve_clusters
 from zkdash.config.clusters import ClusterConfig
@@ -34,7 +35,7 @@ def protect_access(document: Document, access: AccessConfig, clusters: Sequence[
         if grant.role != "none":
             grants.append(_narrow_grant(document, grant, access))
         else:
-            denial = _widen_clusters(_widen_people(document, grant), clusters)
+            denial = _widen_clusters(document, _widen_people(document, grant), clusters)
             grants += [denial, *_deny_inner_paths(document, denial, clusters)]
 
     protected = replace(access, grants=tuple(grants))
@@ -90,8 +91,13 @@ def _widen_people(document: Document, denial: GrantConfig) -> GrantConfig:
     return replace(denial, users=unique([*denial.users, "*"])) if is_for_everybody else denial
 
 
-def _widen_clusters(denial: GrantConfig, clusters: Sequence[ClusterConfig]) -> GrantConfig:
+def _widen_clusters(document: Document, denial: GrantConfig, clusters: Sequence[ClusterConfig]) -> GrantConfig:
     """If Prod matches no cluster, it means prod. Nothing but exceptions, such as !dev, mean all other clusters."""
+    if not denial.clusters:
+        advice = "this is empty, so all clusters are denied: list them, or remove the section"
+        document.warning(GRANT_PREFIX + denial.name, "clusters", advice)
+        return replace(denial, clusters=ALL)
+
     names = [name for cluster in clusters for name in (cluster.name, *cluster.former_names)]
     unmatched = [each.casefold() for each in denial.selector.name_patterns if not is_listed(names, [each])]
     meant = [name for name in names if is_listed([name.casefold()], unmatched)]

@@ -12,7 +12,7 @@ from zkdash.common.events import Severity
 from zkdash.common.globs import list_exceptions
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
-from zkdash.config.access import GRANT_PREFIX, GrantConfig
+from zkdash.config.access import GRANT_PREFIX, GrantConfig, read_unmerged_denials
 from zkdash.config.alerts import ALERT_PREFIX, SESSION_LOSS_RULES, SILENCE_PREFIX, TRIGGERS, AlertConfig
 from zkdash.config.clusters import (
     DEFAULTS,
@@ -89,9 +89,10 @@ def warn_of_lost_protection(document: Document, config: Config) -> None:
 # Which lines count
 
 
-def _find_merged_sections(document: Document, config: Config) -> Iterator[Finding]:
+def _find_merged_sections(document: Document, _config: Config) -> Iterator[Finding]:
     """An included file may well override the main one's receiver, but two included files rarely know of each other."""
     included_files = set(map(str, document.included_texts))
+    with_kept_denial = {GRANT_PREFIX + denial.name for denial in read_unmerged_denials(document)}
     for (section, key), place in document.replaced_locations.items():
         if key not in document.section(section):  # an empty option of a cluster is removed, so that it's inherited
             continue
@@ -99,8 +100,9 @@ def _find_merged_sections(document: Document, config: Config) -> Iterator[Findin
         is_weighty = key == "servers" or section.startswith(GRANT_PREFIX)
         is_surprising = (document.location(section, key) if is_weighty else place).file in included_files
         if is_named and key in _KEYS_THAT_TELL_SECTIONS_APART and is_surprising:
-            effect = "adds to" if _is_kept_denial(config, section) else "replaces"
-            advice = f"both files' sections are merged, so this {effect} {place}: rename one, or remove that line"
+            advice = f"both files' sections are merged, so this replaces {place}: rename one, or remove that line"
+            if section in with_kept_denial:
+                advice += ". The denial also applies as its own file has it"
             yield Finding(section, key, advice, is_secret=key in ("url", "command"))
 
     for section in document.list_sections(GRANT_PREFIX):
@@ -109,11 +111,6 @@ def _find_merged_sections(document: Document, config: Config) -> Iterator[Findin
         if has_both and users.file != groups.file and not included_files.isdisjoint((users.file, groups.file)):
             advice = f"this is merged with the grant in {groups}, so both have the same role and clusters: rename one"
             yield Finding(section, "users", advice)
-
-
-def _is_kept_denial(config: Config, section: str) -> bool:
-    roles = [grant.role for grant in config.access.grants if GRANT_PREFIX + grant.name == section]
-    return "none" in roles[1:]
 
 
 # Who gets in

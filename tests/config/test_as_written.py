@@ -415,10 +415,10 @@ def test_two_dollar_signs_in_a_secret_are_mentioned(configured: Configured) -> N
     [
         ("[zookeeper]\n  servers = h\n    path = /a\n", "path is indented, so it continues the value of servers"),
         ("[web]\nhosts = https://x\n", "write host names only: no https://, port or path"),
-        ("[zookeeper]\nservers = zk1:2181:participant\n", "write HOST:PORT with only the client port"),
+        ("[zookeeper]\nservers = zk1:2181:participant\n", "Did you mean zk1:2181?"),
         ("[zookeeper]\nservers = h\nlabel = a\tb\n", "it has the character U+0009"),
-        ("[zookeeper]\nservers = zk1 2181, zk2 2181\n", "write a colon between a host and its port"),
-        ("[zookeeper]\nservers = zk1:2181?x=1\n", "remove the ? and everything after it"),
+        ("[zookeeper]\nservers = zk1 2181, zk2 2181\n", "write HOST:PORT,HOST:PORT"),
+        ("[zookeeper]\nservers = zk1:2181?x=1\n", "Did you mean zk1:2181?"),
         ("[web]\nlisten = 2180\n[zookeeper:prod\nservers = h\n", "the ] is missing: write [zookeeper:prod]"),
         ("[alert:x]\nurl = http://h\nactive = Mon 08:00-18:00 ; day\n", '"day" may be a comment or another item'),
     ],

@@ -11,6 +11,7 @@ import pytest
 from tests.support.builders.config import Configured
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, SaslConfig
+from zkdash.config.values import WRITE_SERVERS
 
 ENVIRONMENT = {"ASAB_ZOOKEEPER_SERVERS": "env:2181"}
 
@@ -111,19 +112,11 @@ def test_servers_are_hosts_and_ports(configured: Configured, servers: str, means
         ("[zk1]:2181", "write an IPv6 address as [2001:db8::1]:2181"),
         ("10.0.0.300", "an IPv4 address has four numbers from 0 to 255, such as 10.0.0.1"),
         ("a..b", "a host name can contain only letters (a to z), digits, - and .; an IPv6 address needs []"),
-        ("https://h", "write HOST:PORT,HOST:PORT without a scheme"),
-        ("zookeepers://h", "write HOST:PORT,HOST:PORT, and tls = yes for TLS"),
-        ("h:2181:participant", "write HOST:PORT with only the client port, usually 2181"),
-        ("server.1=h:1:2;3", "write HOST:PORT,HOST:PORT with the client ports, not the server.N lines of zoo.cfg"),
-        ("h:2181:2888:3888", "write HOST:PORT with only the client port, usually 2181"),
-        ("db1:2888:3888,db2:2888:3888", "write HOST:PORT with only the client port, usually 2181"),
-        ("[fd00::7]:2888:3888;2181", "write HOST:PORT with only the client port, usually 2181"),
         ("2001:1:2::7", "put IPv6 addresses in brackets: [2001:db8::1]:2181"),
-        ("h[1-3]:1", "list each server separately: HOST:PORT,HOST:PORT"),
-        ("h|i:1", "list each server separately: HOST:PORT,HOST:PORT"),
-        ("h:1|i:1", "list each server separately: HOST:PORT,HOST:PORT"),
-        ("h{1,2}:1", "list each server separately: HOST:PORT,HOST:PORT"),
-        ("h:1-3", "list each server separately: HOST:PORT,HOST:PORT"),
+        *((text, WRITE_SERVERS) for text in ("https://h", "zookeepers://h", "server.1=h:1:2;3", "h:2181:2888:3888")),
+        *((text, WRITE_SERVERS) for text in ("db1:2888:3888,db2:2888:3888", "[fd00::7]:2888:3888;2181", "h:1-3")),
+        *((text, WRITE_SERVERS) for text in ("h[1-3]:1", "h|i:1", "h:1|i:1", "h{1,2}:1")),
+        ("h:2181:participant", f"{WRITE_SERVERS}. Did you mean h:2181?"),
         ("fe80::1:2181", "put IPv6 addresses in brackets: [2001:db8::1]:2181"),
         (",", "write at least one server, HOST:PORT"),
     ],
@@ -217,7 +210,7 @@ def test_the_command_line_adds_clusters(configured: Configured) -> None:
         ("", ("=h",), "= h: a name has 1 to 100 letters"),
         ("", ("a=",), "a = : write at least one server"),
         ("", ("a=h/..",), "a = h/..: write a path such as /a/b: a path can't contain . or .. as a component"),
-        ("", ("a=zookeepers://h/x",), "a = zookeepers://h/x: write HOST:PORT,HOST:PORT, and tls = yes for TLS"),
+        ("", ("a=zookeepers://h/x",), f"a = zookeepers://h/x: {WRITE_SERVERS}"),
     ],
 )
 def test_errors_on_the_command_line_are_reported(

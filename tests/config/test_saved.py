@@ -11,7 +11,7 @@ import pytest
 from zkdash.cli.check import describe
 from zkdash.config import load, reload_named_files, saved_sections
 from zkdash.config.ini import ConfigError
-from zkdash.config.saved import Saved
+from zkdash.config.saved import KEYS_BY_KIND, Saved
 from zkdash.config.saving import Edit, Refused, _follow_rename, save_edit, section_as_text, stamp_of, try_edit
 
 ON = "[web]\nsave_in_browser = yes\n"
@@ -506,8 +506,52 @@ def test_failing_disk_loses_nothing(filled, monkeypatch, code):
     assert [file.name for file in filled.file.parent.iterdir()] == [filled.file.name]
 
 
-def test_file_never_grows_beyond_what_can_be_read(filled):
-    assert "would exceed" in refusal(filled.add, "zookeeper:big", servers="zk", auth="a:" + "b" * 2**20).problems[""]
+def test_file_never_grows_beyond_what_can_be_read(filled, monkeypatch):
+    monkeypatch.setattr("zkdash.config.saving.MAX_FILE_BYTES", 3000)
+    assert "would exceed" in refusal(filled.add, "zookeeper:big", servers="zk", auth="a:" + "b" * 3000).problems[""]
+
+
+@pytest.mark.parametrize(
+    ("section", "key"), [(f"{kind}:new", key) for kind, keys in KEYS_BY_KIND.items() for key in keys]
+)
+def test_every_option_of_a_form_has_a_limit(filled, section, key):
+    assert "at most 4,0" in refusal(filled.add, section, **{key: "x" * 5000}).problems[key]
+
+
+def test_longer_value_that_was_saved_earlier_stays_in_use(filled):
+    filled.file.write_text(filled.file.read_text().replace("s3cret", "s" * 5000))
+    assert not filled.start().saved.problems
+
+
+def test_warning_about_a_pasted_text_is_shown_although_only_its_servers_are_saved(home):
+    warning = refusal(home.add, "zookeeper:prod", servers="zk1/10.0.0.1:2182")
+    assert (warning.is_warning, "from a Java log" in warning.problems["servers"]) == (True, True)
+
+
+def test_form_outlives_a_restart_unless_its_section_has_changed(filled, monkeypatch):
+    edit = Edit("alert:hook", {"on": "LOST"}, "alert:hook", stamp_of(filled.config, "alert:hook"))
+    monkeypatch.setattr("zkdash.config.saving._RUN", "another")
+    monkeypatch.setattr("zkdash.config.saving._STAMP_KEY", b"another")
+
+    assert filled.save(edit).saved.sections["alert:hook"]["on"] == "LOST"
+    assert "was changed" in refusal(filled.save, edit).problems[""]
+
+
+def test_receiver_that_names_a_removed_cluster_warns_once_and_offers_no_former_name(filled):
+    filled.add("zookeeper:old", servers="zk3")
+    filled.change("zookeeper:old", "zookeeper:new", servers="zk3")
+    assert refusal(filled.remove, "zookeeper:prod").problems[""].endswith("matches no cluster: there are new")
+    filled.remove("zookeeper:prod", anyway=True)
+
+    filled.add("zookeeper:third", servers="zk4")
+    assert filled.names == ["new", "third", "hook"]
+
+
+@pytest.mark.parametrize("selector", ["prod", "cluster=prod"])
+def test_public_status_page_follows_the_rename_of_a_saved_cluster(filled, selector):
+    filled.reload(f"{ON}[status:all]\nclusters = {selector}\npublic = yes\n")
+    config = filled.change("zookeeper:prod", "zookeeper:orders", anyway=True, servers="zk1, zk2")
+    assert config.sharing.statuses[0].shows(config.clusters[0].identity)
 
 
 def test_file_is_found_beside_a_configured_store(home, tmp_path):

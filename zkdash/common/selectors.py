@@ -121,7 +121,7 @@ class ClusterSelector:
     def matches_for_access(self, cluster: ClusterIdentity) -> bool:
         """For whatever shows a cluster: another case, and what isn't trusted, only count against it."""
         if not self.has_tags:
-            is_named = cluster.is_trusted or self.matches_name(cluster.name)
+            is_named = cluster.is_trusted or cluster.is_saved or self.matches_name(cluster.name)
             return is_named and self.matches(cluster, Reading.NARROW)
         return any(
             all(all(_list_results(each, cluster, Reading.NARROW)) for each in part) for part in self.alternatives
@@ -272,7 +272,7 @@ def _list_results(requirement: Requirement, cluster: ClusterIdentity, reading: R
     yield _is_met(requirement, cluster, reading)
     if requirement.key == NAME_KEY:
         yield requirement.is_met_ignoring_case(_list_counting_names(requirement, cluster, reading))
-        if not cluster.is_trusted:
+        if not cluster.is_trusted and not cluster.is_saved:
             yield requirement.is_met_by([cluster.name])
     elif cluster.is_trusted:
         yield requirement.is_met_ignoring_case(cluster.list_values_in_any_case(requirement.key))

@@ -19,7 +19,8 @@ MAX_TAGS = 20
 class ClusterIdentity(NamedTuple):
     """What a selector can ask about a cluster. `label` is its display name, or else its name.
 
-    Unless it `is_trusted`, somebody outside the main configuration may have chosen its tags and former names.
+    Unless it `is_trusted`, somebody outside the main configuration may have chosen its tags and former names. If it
+    `is_saved`, its former names count all the same: whoever wrote them could give it any name.
     """
 
     name: str
@@ -27,6 +28,7 @@ class ClusterIdentity(NamedTuple):
     tags: Tags = ()
     former_names: tuple[str, ...] = ()
     is_trusted: bool = True
+    is_saved: bool = False
 
     def list_values(self, key: str) -> list[str]:
         """Return the value of a tag, if it has that; for NAME_KEY, all its names."""

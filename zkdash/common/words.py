@@ -59,3 +59,8 @@ def abridge(text: str, max_chars: int) -> str:
 def first_sentence(text: str) -> str:
     """Shorten a text to its first sentence, without the full stop."""
     return text.partition(". ")[0].rstrip(".")
+
+
+def describe_excess(length: int, longest: int) -> str:
+    """Return why a field's text is refused."""
+    return f"this has {length:,} characters, but at most {longest:,} are allowed"

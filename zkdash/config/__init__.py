@@ -105,6 +105,7 @@ class Config:
     replicas: ReplicasConfig = field(default_factory=ReplicasConfig)
     kubernetes: Kubernetes = field(default_factory=Kubernetes, compare=False)
     files: tuple[Path, ...] = ()
+    listen_argument: str = field(default="", compare=False)
     includes: Includes = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
     warning_places: tuple[str, ...] = field(default=(), compare=False)
@@ -154,6 +155,7 @@ def load(
         document=document,
         environ=dict(environ),
         cluster_arguments=cluster_arguments,
+        listen_argument=listen or "",
         dns={} if dns is None else dns,
         kubernetes=kubernetes or Kubernetes(),
         load_again=partial(load, files, environ, cluster_arguments, listen=listen, store_url=store_url),
@@ -186,6 +188,7 @@ class _Inputs:
     document: Document
     environ: Mapping[str, str]
     cluster_arguments: tuple[str, ...]
+    listen_argument: str
     dns: Answers
     kubernetes: Kubernetes
     load_again: Callable[..., Config]
@@ -243,6 +246,7 @@ def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, run
         kubernetes=kubernetes,
         kubernetes_names=frozenset(each.name for each in clusters if document.location(each.section) == KUBERNETES),
         files=tuple(document.files),
+        listen_argument=inputs.listen_argument,
         includes=document.includes,
         asab=running.asab if running else read_asab_options(document),
     )

@@ -10,11 +10,12 @@ from zkdash.config import values
 
 OPTIONS_IN_PATH = "the ? and everything after it is a part of the path: remove it if it's an option of another program"
 REPEATED_PATH = "the path is repeated after each server: write it once, after the last one: HOST:PORT,HOST:PORT/PATH"
+COMPLETE_NODES = "write HOST:PORT,HOST:PORT, or only whole <node><host>HOST</host><port>PORT</port></node> elements"
 PARTLY_SECURE = "only some nodes are secure, but zkdash uses TLS for all servers or for none: list those of one kind"
 
 _SETTING_NAME = re.compile(
     r"""
-    \s* (?:
+    ^ \s* (?:
         --?[a-z-]+ \s+                                   # -server
       | (?: export \s+ )? -{0,2}
         (?! server\.\d ) [A-Za-z][\w.-]* \s* =           # export ZK_HOST=, -DzkHost=
@@ -27,8 +28,8 @@ _MEMBER_OF_JSON = re.compile(r'\s*"[A-Za-z][\w.-]*"\s*:(?P<value>.*?),?\s*', re.
 _QUOTE_AROUND_ITEM = re.compile(r"""(?<![^\s,])["']|["'](?![^\s,])""")
 _SCHEME = re.compile(
     r"""
-    (?: zookeeper | zk | zk\+\w+ | hbase\+zk ) ://       # BookKeeper: zk+hierarchical://
-  | (?: metadata-store: )? zk: (?= [a-z\[] | \d+\. )     # Pulsar; but zk:2181 is a host and its port
+    ^ (?: zookeeper | zk | zk\+\w+ | hbase\+zk ) ://     # BookKeeper: zk+hierarchical://
+  | ^ (?: metadata-store: )? zk: (?= [a-z\[] | \d+\. )   # Pulsar; but zk:2181 is a host and its port
     """,
     re.VERBOSE | re.IGNORECASE,
 )
@@ -45,8 +46,14 @@ _JAVA_ADDRESS = re.compile(
     re.VERBOSE,
 )
 _XML_DECLARATION = re.compile(r"<\?xml[^>]*\?>")
-_XML_HOST_AND_PORT = re.compile(r"<host>\s*(\S+?)\s*</host>(?:\s*<port>\s*(\d+)\s*</port>)?")
-_XML_ROOT = re.compile(r"<root>\s*(/\S*?)\s*</root>")
+_HOST_AND_PORT = re.compile(
+    r"""
+    (?<! [\w.-] ) ( (?: [a-z_][\w.-]* | \d+ (?: \.\d+ ){3} | \[ [0-9a-f:]+ \] ) : \d{4,5} )
+    (?! [\w@-] | [.:]\d )  # not a password, a range, or the first of a member's ports
+    (?: :? ( (?: /[\w.-]+ )+ ) (?! [\w.:-] ) )?
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,11 +68,32 @@ class ConnectionString:
 
 def parse_connection_string(text: str) -> ConnectionString:
     """Read servers and a path, also with the name of another program's setting before them. Raises ValueError."""
+    try:
+        connection = _parse_any_notation(text)
+        values.servers(connection.servers)
+    except values.NoServerList:
+        raise ask_for_servers(text) from None
+    return connection
+
+
+def ask_for_servers(text: str) -> values.NoServerList:
+    """Return the error for a text that can't be read."""
+    found = find_servers(text)
+    return values.NoServerList(values.WRITE_SERVERS + (f". Did you mean {found}?" if found else ""))
+
+
+def find_servers(text: str) -> str:
+    """Return the HOST:PORT pairs in any text, with the path after the last. They may be other programs' addresses."""
+    path_by_server = dict(_HOST_AND_PORT.findall(text))
+    return ",".join(path_by_server) + next(reversed(path_by_server.values()), "")
+
+
+def _parse_any_notation(text: str) -> ConnectionString:
     if "<host" in text or "<!--" in text:
         return _parse_clickhouse(text)
 
     text = _remove_setting_name(text)
-    text = _remove_prefix(_SCHEME, text)
+    text = _SCHEME.sub("", text)
     text = text.replace("?backup=", ",")  # Dubbo
     text = _unwrap_list(text)
 
@@ -83,10 +111,10 @@ def split_servers_and_path(text: str) -> ConnectionString:
     after each server; any other comma or server after the first slash is an error.
     """
     if "://" in text:
-        return ConnectionString(text, "")  # values.servers says what is wrong with it
+        raise values.NoServerList(values.WRITE_SERVERS)
 
     servers, slash, path = text.partition("/")
-    has_server_in_path = re.search(r",|[\s;][^\s;/]+:[0-9]", path) is not None
+    has_server_in_path = re.search(r"[,\n]|[\s;][^\s;/]+:[0-9]", path) is not None
     if servers and has_server_in_path:
         return _split_repeated_path(text)
     if re.search(r"\?\w+=", path):
@@ -102,6 +130,7 @@ def _split_repeated_path(text: str) -> ConnectionString:
         servers.append(server)
         paths.append(slash + path)
 
+    values.servers(",".join(servers))  # else the path is the least of its problems
     is_one_path = all(paths) and len({path.strip("/") for path in paths}) == 1
     if not is_one_path or not all(servers):
         raise ValueError(
@@ -114,13 +143,8 @@ def _split_repeated_path(text: str) -> ConnectionString:
 def _remove_setting_name(text: str) -> str:
     """Return the value of a line in another program's configuration, without its quotes."""
     member = _MEMBER_OF_JSON.fullmatch(text)
-    value = member["value"] if member else _remove_prefix(_SETTING_NAME, text)
+    value = member["value"] if member else _SETTING_NAME.sub("", text)
     return value.strip().strip("\"'")
-
-
-def _remove_prefix(prefix: re.Pattern[str], text: str) -> str:
-    match = prefix.match(text)
-    return text[match.end() :] if match else text
 
 
 def _unwrap_list(text: str) -> str:
@@ -166,13 +190,13 @@ def _parse_clickhouse(text: str) -> ConnectionString:
         # Within an element, no DOCTYPE is allowed, so there are no entities that could expand.
         document = ElementTree.fromstring(f"<pasted>{_XML_DECLARATION.sub('', text)}</pasted>")  # noqa: S314
     except ElementTree.ParseError:
-        return _parse_incomplete_clickhouse_xml(text)
+        raise ValueError(COMPLETE_NODES) from None
 
-    section = next(document.iter("zookeeper"), document)
+    section = next((element for element in document.iter() if element.tag.startswith("zookeeper")), document)
     nodes = [element for element in section.iter() if element.tag.startswith("node")]
     has_other_hosts = len(section.findall(".//host")) != len(nodes)
     if not nodes or has_other_hosts or not all(map(_has_literal_address, nodes)):
-        return _parse_incomplete_clickhouse_xml(text)
+        raise ValueError(COMPLETE_NODES)
 
     servers = ",".join(format_server(_read_child_text(node, "host"), _read_child_text(node, "port")) for node in nodes)
     path = _read_child_text(section, ".//root")
@@ -188,19 +212,5 @@ def _read_child_text(element: ElementTree.Element, name: str) -> str:
 
 def _has_literal_address(node: ElementTree.Element) -> bool:
     """Return False if a substitution such as from_env stands for the host or the port."""
-    # An element is empty if a substitution such as from_env stands for its text.
     is_port_default_or_number = node.find("port") is None or _read_child_text(node, "port").isdecimal()
     return is_port_default_or_number and _read_child_text(node, "host") != ""
-
-
-def _parse_incomplete_clickhouse_xml(text: str) -> ConnectionString:
-    """Take each <host> and the <port> right after it, and say what came of it."""
-    text = re.sub(r"<!--.*?-->", "", text, flags=re.DOTALL)
-    servers = ",".join(format_server(host, port) for host, port in _XML_HOST_AND_PORT.findall(text))
-    if not servers:
-        raise ValueError("write at least one <node><host>HOST</host><port>PORT</port></node> outside of a comment")
-
-    root = _XML_ROOT.search(text)
-    path = root[1] if root else ""
-    advice = f"these aren't complete <node> elements of ClickHouse. If you mean {servers}{path}, write that"
-    return ConnectionString(servers, path, advice)

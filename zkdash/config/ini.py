@@ -45,7 +45,7 @@ _MAX_NESTING = 10
 """How deeply references to other values may be nested."""
 MAX_SHOWN_CHARS = 80
 HIDDEN = "(hidden)"
-ZERO_WIDTH_JOINER = "\u200d"
+_JOINERS = "\u200c\u200d"
 
 
 @dataclass(slots=True)
@@ -740,11 +740,11 @@ def redact(value: str) -> str:
 
 
 def printable(text: str) -> str:
-    """Escape characters that aren't printable or that a terminal would interpret, except for those that join emoji."""
+    """Escape characters that aren't printable or that a terminal would interpret, except for joiners."""
     return "".join(map(_escape_unprintable, text))
 
 
 def _escape_unprintable(character: str) -> str:
-    if character.isprintable() or character == ZERO_WIDTH_JOINER:
+    if character.isprintable() or character in _JOINERS:
         return character
     return ascii(character)[1:-1]  # without the quotes that ascii() adds

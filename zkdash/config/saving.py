@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 import os
-import re
 import secrets
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from zkdash.common.selector_syntax import has_tag_syntax
+from zkdash.common.words import describe_excess
 from zkdash.config import SAVED_SECTIONS, Config, Origin, values
-from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.clusters import CLUSTER_PREFIX
 from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.ini import ConfigProblem
 from zkdash.config.named_files import LastValid, NamedFiles
+from zkdash.config.pasted_servers import read_pasted_servers
 from zkdash.config.saved import (
     FURTHER_KEYS_BY_KIND,
     KEYS_BY_KIND,
@@ -34,9 +35,9 @@ from zkdash.config.saved import (
 )
 from zkdash.config.text_files import MAX_FILE_BYTES
 
+MAX_VALUE_LENGTH = 4000
 _PLACEHOLDERS = {"auth": "USER:PASSWORD", "sasl": "USER:PASSWORD", "url": "URL", "secret": "SECRET"}
-_FURTHER_SETTING = re.compile(r"\n\s*[\w.-]+\s*=")
-_STAMP_KEY = secrets.token_bytes(16)
+_RUN, _STAMP_KEY = secrets.token_hex(4), secrets.token_bytes(16)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,18 @@ def stamp_of(config: Config, section: str) -> str:
     settings = config.saved.sections.get(section)
     if settings is None:
         return ""
-    return hmac.new(_STAMP_KEY, repr(sorted(settings.items())).encode(), "sha256").hexdigest()
+    without_secrets = section_as_text(section, dict(sorted(settings.items()))).encode(errors="replace")
+    of_everything = hmac.new(_STAMP_KEY, repr(sorted(settings.items())).encode(), "sha256")
+    return f"{hashlib.sha256(without_secrets).hexdigest()}.{_RUN}.{of_everything.hexdigest()}"
+
+
+def is_unchanged(config: Config, section: str, stamp: str) -> bool:
+    """Return whether a saved section is as at the time of `stamp`. Across a restart, its secrets aren't compared."""
+    current = stamp_of(config, section)
+    without_secrets, _, rest = stamp.partition(".")
+    if not current or rest.startswith(_RUN):
+        return bool(current) and stamp == current
+    return current.startswith(f"{without_secrets}.")
 
 
 def section_as_text(section: str, settings: Settings) -> str:
@@ -90,6 +102,9 @@ def try_edit(running: Config, edit: Edit) -> Trial:
     The other files aren't read, so edits that nobody has signalled are neither applied nor in the way.
     """
     origin = _get_origin(running)
+    if too_long := _find_too_long(running, edit.settings or {}):  # before anything parses it
+        raise Refused(too_long)
+    edit, paste_warnings = _read_pasted_servers(edit)
     edited = (edit.section, edit.old_section)
     saved = Saved(
         running.saved.path,
@@ -105,9 +120,40 @@ def try_edit(running: Config, edit: Edit) -> Trial:
         if section not in running.saved.problems:
             raise Refused({"": f"[{section}] would stop working: {reason}"})
 
-    known = {(each.section, each.key, each.allowed) for each in origin.warnings}
-    new = [each for each in _get_origin(config).warnings if (each.section, each.key, each.allowed) not in known]
-    return Trial(config, _fit_to_form(edit.section, _to_problems(new, edit.section)))
+    known = set(map(_identify_warning, origin.warnings))
+    new = [each for each in _get_origin(config).warnings if _identify_warning(each) not in known]
+    return Trial(config, {**paste_warnings, **_fit_to_form(edit.section, _to_problems(new, edit.section))})
+
+
+def _identify_warning(warning: ConfigProblem) -> tuple[str, str, str]:
+    """The advice after a colon doesn't count: it may list the clusters, and so change with each of them."""
+    return warning.section, warning.key, warning.allowed.partition(": ")[0]
+
+
+def _find_too_long(running: Config, settings: Settings) -> Problems:
+    """The limit is for new values. The loader takes longer ones, which an earlier form or a person has written."""
+    longest = dict.fromkeys(settings, MAX_VALUE_LENGTH)
+    longest["clusters"] = MAX_VALUE_LENGTH + sum(len(f"{cluster.name}, ") for cluster in running.clusters)
+    return {
+        key: describe_excess(len(value), longest[key]) for key, value in settings.items() if len(value) > longest[key]
+    }
+
+
+def _read_pasted_servers(edit: Edit) -> tuple[Edit, Problems]:
+    """Keep only the servers and their path: another program's setting may have several lines, and a password.
+
+    Also return the warning that the loader would have had about the rest.
+    """
+    if not edit.settings or not edit.settings.get("servers", "").strip():
+        return edit, {}
+    try:
+        pasted = read_pasted_servers(edit.settings["servers"].strip())
+        servers = ",".join(values.words(pasted.servers)) + pasted.path
+        is_advice_lost = pasted.advice not in ("", parse_connection_string(servers).advice)
+    except ValueError as error:
+        raise Refused({"servers": str(error)}) from None
+    settings = {**edit.settings, "servers": servers} | ({"tls": "yes"} if pasted.needs_tls else {})
+    return replace(edit, settings=settings), {"servers": pasted.advice} if is_advice_lost else {}
 
 
 def save_edit(running: Config, edit: Edit) -> Config:
@@ -202,7 +248,7 @@ def _apply_edit(running: Config, edit: Edit) -> Sections:
     """Raises Refused."""
     sections = running.saved.sections
     old_section = edit.old_section or (edit.section if edit.settings is None else "")
-    if old_section and (old_section not in sections or edit.stamp != stamp_of(running, old_section)):
+    if old_section and not is_unchanged(running, old_section, edit.stamp):
         raise Refused({"": "it was changed or removed after you opened this form: open it again"})
     if edit.settings is None:
         return {section: settings for section, settings in sections.items() if section != old_section}
@@ -242,28 +288,12 @@ def _list_further_settings(saved: Saved, section: str) -> Settings:
 def _complete_settings(typed: Settings, old: Settings) -> Settings:
     """Return the typed settings with the stored secrets that they leave out. Raises Refused."""
     settings = {key: value.strip() for key, value in typed.items()}
-    if settings.get("servers"):
-        settings |= _read_pasted_servers(settings["servers"])
-
     kept = {key: old[key] for key in SECRET_KEYS if key in old and key not in typed}
     settings |= kept
     if kept and not _has_same_address(settings, old):
         again = "the address has changed, so enter this again, or remove it"
         raise Refused(dict.fromkeys(kept, again))
     return {key: value for key, value in settings.items() if value}
-
-
-def _read_pasted_servers(text: str) -> dict[str, str]:
-    """Keep only the servers and their path. Another program's setting may have several lines, and a password."""
-    if "<host" not in text and _FURTHER_SETTING.search(text):
-        raise Refused({"servers": "these are several settings: paste only the one with the servers"})
-    try:
-        connection = parse_connection_string(clean_value(text, Form.SERVERS)[0])
-        values.servers(connection.servers)
-    except ValueError as error:
-        raise Refused({"servers": str(error)}) from None
-    settings = {"servers": ",".join(values.words(connection.servers)) + connection.path}
-    return settings | ({"tls": "yes"} if connection.needs_tls else {})
 
 
 def _has_same_address(new: Settings, old: Settings) -> bool:

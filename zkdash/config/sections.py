@@ -230,6 +230,11 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
                 document.warning(section, key, message)
 
 
+def _list_present_names(document: Document) -> list[str]:
+    """Return the clusters that advice may offer: no former names."""
+    return [section.rpartition(":")[2] for section in document.values if find_section_kind(section) == "zookeeper"]
+
+
 def _list_cluster_labels(document: Document) -> list[str]:
     labels = []
     for section, settings in document.values.items():
@@ -247,8 +252,8 @@ def _find_unmatched_names(
 
     selector = settings.get("clusters") or ""
     for pattern in [] if has_tag_syntax(selector) else values.words(selector):
-        if message := unmatched([pattern], clusters, "cluster"):
-            yield "clusters", message
+        if unmatched([pattern], clusters, "cluster"):
+            yield "clusters", unmatched([pattern], _list_present_names(document), "cluster")
 
     for pattern in values.words(settings.get("rules") or ""):
         if message := _advise_on_rule_pattern(document, pattern.removeprefix("!") or pattern, rules):

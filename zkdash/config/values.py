@@ -19,6 +19,7 @@ from zkdash.config.ini import printable
 ZOOKEEPER_PORT = 2181
 MAX_NAME_CHARACTERS = 100
 LOOPBACK = "127.0.0.1"
+WRITE_SERVERS = "write HOST:PORT,HOST:PORT with the client ports, or paste only the one setting that has them"
 
 
 def name(text: str) -> str:
@@ -171,24 +172,13 @@ def znode_path(text: str) -> str:
     return path
 
 
-_MISTAKES_IN_SERVERS = tuple(
-    (re.compile(pattern, re.IGNORECASE), advice)
-    for pattern, advice in (
-        ("(?:zookeepers|secure)://", "write HOST:PORT,HOST:PORT, and tls = yes for TLS"),
-        ("://", "write HOST:PORT,HOST:PORT without a scheme"),
-        (r"\bserver\.[0-9]+\s*=", "write HOST:PORT,HOST:PORT with the client ports, not the server.N lines of zoo.cfg"),
-        (
-            r"(?:^|[\s,])[^\s,:\[]*[^\s,:\[0-9a-f][^\s,:\[]*:[0-9]+:[0-9a-z]"  # a host that is no part of IPv6
-            r"|(?:^|[\s,])[0-9a-f]+:[0-9]+:[0-9]+(?:[\s,;]|$)"  # too short for IPv6
-            r"|\]:[0-9]+:[0-9a-z]",
-            "write HOST:PORT with only the client port, usually 2181",
-        ),
-        (r"\[[0-9a-z]+-[0-9a-z]+\]|\{.*\}|:[0-9]+-|\|", "list each server separately: HOST:PORT,HOST:PORT"),
-        (r"\?", "remove the ? and everything after it: write HOST:PORT,HOST:PORT"),
-        (r"(?:^|[\s,;])[0-9]+(?:[\s,;]|$)", "write a colon between a host and its port: HOST:PORT,HOST:PORT"),
-    )
+class NoServerList(ValueError):
+    """A text has more than addresses, so it's unknown which rule of their syntax was meant."""
+
+
+_LIKE_AN_ADDRESS = re.compile(
+    r"(?![0-9]+$|-)(?:\[[\w:.%]*\]\w*|[\w.-]+)(?::\w*)?|[0-9a-f:]*::[0-9a-f:]*", re.IGNORECASE
 )
-"""Common mistakes in lists of servers, with their corrections."""
 
 
 def is_srv(name_of_host: str) -> bool:
@@ -201,9 +191,8 @@ def servers(text: str) -> tuple[tuple[str, int], ...]:
 
     The name of SRV records is returned like a host. It must be the only entry.
     """
-    for mistake, advice in _MISTAKES_IN_SERVERS:
-        if mistake.search(text):
-            raise ValueError(advice)
+    if not all(map(_LIKE_AN_ADDRESS.fullmatch, words(text))):
+        raise NoServerList(WRITE_SERVERS)
 
     addresses: list[tuple[str, int]] = []
     for word in words(text):

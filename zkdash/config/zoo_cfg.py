@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+OWN_SERVER = "localhost is the server that this file is from"
 _SETTING = re.compile(r"^[ \t]*([\w.]+)[ \t]*[=: \t][ \t]*([^#\s][^#\n]*)", re.MULTILINE)
 _SERVER_KEY = re.compile(r"server\.\d+")
 _KEYS_OF_ZOOKEEPER = {"dataDir", "clientPort", "secureClientPort", "dynamicConfigFile"}
@@ -22,24 +23,33 @@ def is_zoo_cfg(text: str) -> bool:
 
 def suggest_section(text: str) -> str:
     """Return what to do to watch the servers of a zoo.cfg, in several lines."""
+    servers, needs_tls = find_client_addresses(text)
+    if not servers:
+        other_file = _read_settings(text)["dynamicConfigFile"]
+        return f"Its servers are in another file. To see them, run: zkdash check -c {other_file}"
+
+    lines = ["[zookeeper:prod]"]
+    if any(server.startswith("localhost:") for server in servers):
+        lines.append(f"# {OWN_SERVER}.")
+    lines.append(f"servers = {', '.join(servers)}")
+    if needs_tls:
+        lines.append("tls = yes")
+    return "\n".join(["To watch its servers, save these lines as zkdash.conf:", "", *lines, ""])
+
+
+def find_client_addresses(text: str) -> tuple[list[str], bool]:
+    """Return each server's HOST:PORT, and whether they need TLS. There are none if a dynamicConfigFile has them."""
     settings = _read_settings(text)
     members = [member.split()[0] for member in find_members(text).values() if member]
     if not members and "dynamicConfigFile" in settings:
-        return f"Its servers are in another file. To see them, run: zkdash check -c {settings['dynamicConfigFile']}"
+        return [], False
 
     # A member's client port follows a semicolon: zk1:2888:3888;2181.
     has_client_port = "clientPort" in settings or any(re.match(r"[^;]*;[^;]", member) for member in members)
     needs_tls = "secureClientPort" in settings and not has_client_port
     port = settings["secureClientPort"] if needs_tls else settings.get("clientPort", "2181")
     servers = [_find_client_address(member, port) for member in members] or [_find_own_address(settings, port)]
-
-    lines = ["[zookeeper:prod]"]
-    if any(server.startswith("localhost:") for server in servers):
-        lines.append("# localhost is the server that this file is from.")
-    lines.append(f"servers = {', '.join(dict.fromkeys(servers))}")
-    if needs_tls:
-        lines.append("tls = yes")
-    return "\n".join(["To watch its servers, save these lines as zkdash.conf:", "", *lines, ""])
+    return list(dict.fromkeys(servers)), needs_tls
 
 
 def find_members(text: str) -> dict[str, str]:

@@ -38,6 +38,7 @@ def test_cluster_is_tested_and_added_to_the_file(tree: Tree, tmp_path: Path) -> 
     )
     assert (done.returncode, done.stderr) == (0, "")
     assert f"Connected to {tree.server.address}." in done.stdout
+    assert f"{tree.server.address}: standalone\n" in done.stdout
     assert f"{tree.root} has 1 child." in done.stdout
     assert "Ensemble: standalone server, serving." in done.stdout
     assert file.read_text() == (

@@ -11,6 +11,7 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.config.grammar import write_item
+from zkdash.ensemble.address_trial import AddressTest, mark_strays, try_addresses
 from zkdash.ensemble.connection_advice import (
     CONNECTING_HELP,
     CREDENTIALS_HELP,
@@ -52,6 +53,7 @@ class ConnectionTest:
     reason: str = ""
     diagnosis: Diagnosis | None = None
     lacks_commands: bool = False
+    addresses: tuple[AddressTest, ...] = ()
 
     @property
     def connected(self) -> bool:
@@ -60,6 +62,11 @@ class ConnectionTest:
 
 async def try_cluster(config: ClusterConfig) -> ConnectionTest:
     """Connect to a cluster, read its path and probe its servers. Takes at most about 20 seconds."""
+    test, addresses = await asyncio.gather(_try_session(config), try_addresses(config))
+    return replace(test, addresses=mark_strays(addresses, test.status.verdict) if test.status else addresses)
+
+
+async def _try_session(config: ClusterConfig) -> ConnectionTest:
     fast_probing_config = replace(
         config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S
     )

@@ -141,8 +141,17 @@ document.addEventListener("change", ({ target }) => {
 
 document.addEventListener("input", ({ target, inputType }) => {
   if (!isInForm(target)) return;
+  const confirmation = target.form.querySelector('[value="save-despite-warnings"]');
+  if (confirmation) confirmation.value = "save"; // other settings may get other warnings, or need a test
   if (target.name === "name") target.form.elements.suggested.value = "";
   if (target.name === "servers" && inputType === "insertFromPaste") onFieldChanged();
+});
+
+document.addEventListener("click", ({ target }) => {
+  if (!target.matches("#cluster-offer button")) return;
+  target.form.elements.servers.value = target.value;
+  target.form.elements.servers.focus();
+  onFieldChanged();
 });
 
 document.addEventListener("keydown", (event) => {

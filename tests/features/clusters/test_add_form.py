@@ -16,9 +16,12 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash import config
 from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig, TlsConfig
+from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.saved import Saved
 from zkdash.config.saving import Edit, stamp_of, try_edit
+from zkdash.ensemble.address_trial import AddressTest, mark_strays
 from zkdash.ensemble.trial import ConnectionTest
+from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.clusters import form_actions
 from zkdash.features.clusters.connection_result import describe_test
 from zkdash.web.components.cluster_form import ClusterForm
@@ -55,7 +58,10 @@ async def post(site: Site, status: int = 200, **form: str) -> str:
         ({"name": "a b"}, "name"),
         ({"name": "prod"}, "name"),
         ({"name": "old"}, "name"),
+        ({"servers": ""}, "servers"),
         ({"servers": "x:y"}, "servers"),
+        ({"servers": "x" + "\n" * 20_000 + "y"}, "servers"),
+        ({"label": "a\0b"}, "label"),
         ({"servers": "x..y"}, "servers"),
         ({"tags": "prod"}, "tags"),
         ({"record": "config"}, "record"),
@@ -119,6 +125,7 @@ async def test_saving_tests_a_connection_that_is_new_to_the_cluster(
     monkeypatch.setattr(form_actions, "_test_connection", test)
     monkeypatch.setattr(form_actions, "try_out", AsyncMock(side_effect=lambda _, edit: try_edit(running, edit)))
     monkeypatch.setattr(form_actions, "save", AsyncMock())
+    monkeypatch.setattr(form_actions, "_wait_until_monitored", AsyncMock())
     form = ClusterForm(name=saved or "new", servers=servers, saved=saved, stamp=stamp_of(running, "zookeeper:prod"))
 
     await form_actions._take_step(Mock(app={ZKDASH: Mock(config=running)}), form, step)
@@ -128,7 +135,7 @@ async def test_saving_tests_a_connection_that_is_new_to_the_cluster(
 
 def test_saved_cluster_is_not_renamed_to_a_suggestion(tmp_path):
     form = ClusterForm(saved="prod", servers="zk1.orders.example")
-    assert form_actions._fill_in_name(form, Configured(tmp_path)("")).name == ""
+    assert form_actions._fill_in_name(form, parse_connection_string(form.servers), Configured(tmp_path)("")).name == ""
 
 
 @pytest.mark.parametrize("admin", ["off", "http://a:8080/commands"])
@@ -184,3 +191,44 @@ def test_failure_opens_the_fold_that_may_help(tls, diagnosis, fold, advice) -> N
 
     assert (result.has_failed, result.fold) == (True, fold)
     assert advice in result.step.text
+
+
+@READS
+async def test_pasted_list_gets_a_name_and_a_doubtful_one_its_warning(site, configure, try_cluster):
+    configure("")
+    assert "[zookeeper:orders]" in await post(
+        site, servers="- zk1.orders.example:2181\r\n- zk2.orders.example:2181", do="copy"
+    )
+    assert "from a Java log" in await post(site, servers="zk1/10.0.0.1:2182", do="test")
+
+
+@READS
+async def test_addresses_in_an_unreadable_text_are_offered_but_not_tried(site, configure, try_cluster):
+    configure("")
+    page = await post(site, 400, servers="jdbc:hive2://zk1:2181/;a=b", do="test")
+
+    assert "Did you mean zk1:2181?" in Page(page).line
+    assert ">jdbc:hive2://zk1:2181/;a=b</textarea>" in page
+    try_cluster.assert_not_called()
+
+
+@READS
+async def test_password_keeps_its_last_space(site, configure, try_cluster):
+    configure("")
+    await post(site, servers="zk", credentials="digest", user="ada", password=" secret ", do="test")
+    assert try_cluster.call_args.args[0].auth == (("digest", "ada: secret "),)
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_serving", "is_stray"),
+    [
+        (Verdict(Health.HEALTHY, "", servers=3, serving=3), True, False),
+        (Verdict(Health.HEALTHY, "", servers=3, serving=3), False, True),
+        (Verdict(Health.AT_RISK, "", servers=3, serving=2), False, False),
+        (Verdict(Health.AT_RISK, "", servers=3, serving=2, outsiders=("zk4:2181",)), True, True),
+        (Verdict(Health.HEALTHY, "", servers=3, serving=3, foreign=("zk4:2181",)), True, True),
+    ],
+)
+def test_address_is_stray_unless_it_may_be_a_member(verdict, is_serving, is_stray):
+    (address,) = mark_strays([AddressTest("zk4:2181", "", is_serving)], verdict)
+    assert address.is_stray is is_stray

@@ -3,6 +3,7 @@
 import pytest
 
 from zkdash.config import values
+from zkdash.config.connection_strings import parse_connection_string
 from zkdash.features.clusters.name_suggestion import suggest_name
 
 
@@ -27,13 +28,8 @@ from zkdash.features.clusters.name_suggestion import suggest_name
     ],
 )
 def test_name_is_what_tells_the_servers_from_others(connection_string: str, name: str) -> None:
-    assert values.name(suggest_name(connection_string, taken=())) == name
+    assert values.name(suggest_name(parse_connection_string(connection_string), taken=())) == name
 
 
 def test_taken_name_gets_a_number() -> None:
-    assert suggest_name("localhost", taken=("local", "local-2")) == "local-3"
-
-
-@pytest.mark.parametrize("connection_string", ["", "zk1:port"])
-def test_invalid_connection_string_has_no_name(connection_string: str) -> None:
-    assert suggest_name(connection_string, taken=()) == ""
+    assert suggest_name(parse_connection_string("localhost"), taken=("local", "local-2")) == "local-3"

@@ -42,7 +42,6 @@ def test_changed_field_changes_its_options(changes: dict[str, str], expected: di
 @pytest.mark.parametrize(
     ("changes", "wrong_field"),
     [
-        ({"servers": ""}, "servers"),
         ({"user": ""}, "user"),
         ({"user": "a:b", "password": "c"}, "user"),
         ({"user": "other"}, "password"),

@@ -14,6 +14,7 @@ from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, KUBERNETES, Clu
 from zkdash.config.grammar import write_item
 from zkdash.config.saved import Problems
 from zkdash.config.saving import stamp_of
+from zkdash.config.selections import list_selections
 from zkdash.features.clusters.connection_result import ConnectionResult, describe_servers
 from zkdash.store.access import AuditFilter
 from zkdash.store.errors import StoreUnavailable
@@ -41,11 +42,15 @@ class Step(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What the form shows beside its fields. `problems` are by field, with "" for the whole form."""
+    """What the form shows beside its fields. `problems` are by field, with "" for the whole form.
+
+    `found_servers` are offered in place of a connection string that can't be read.
+    """
 
     problems: Problems = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
     result: ConnectionResult | None = None
+    found_servers: str = ""
     config_lines: str = ""
     shows_more_options: bool = False
 
@@ -79,7 +84,8 @@ async def show_settings(request: web.Request) -> web.Response:
     result = describe_servers(ensemble) if ensemble and cluster.is_connected() else None
     form = _fill_from_saved(dashboard.config, cluster.name)
     if path := request.query.get("record"):
-        form = replace(form, record=", ".join(filter(None, (form.record, write_item(path)))))
+        item = write_item(path).replace("$$", "$")  # a form has no variables
+        form = replace(form, record=", ".join(filter(None, (form.record, item))))
     return await render_form(request, form, Outcome(result=result, shows_more_options=bool(path)))
 
 
@@ -129,8 +135,14 @@ async def render_form(request: web.Request, form: ClusterForm, outcome: Outcome,
         **build_form_variables(request, form),
         outcome=outcome,
         up_name=form.saved if _is_saved_and_in_use(config, form.saved) else "",
+        dependants=_list_sections_that_name(config, form.saved) if form.saved else [],
         addition=await _find_addition(request, form.saved) if form.saved else None,
     )
+
+
+def _list_sections_that_name(config: Config, name: str) -> list[str]:
+    """Return the receivers, status pages and other sections that spell out a cluster's name."""
+    return [each.section for each in list_selections(config) if name in each.selector.list_spelt_out()]
 
 
 async def _find_addition(request: web.Request, name: str) -> AuditEntry | None:

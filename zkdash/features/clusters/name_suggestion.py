@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Sequence
 
 from zkdash.config import values
-from zkdash.config.connection_strings import parse_connection_string
+from zkdash.config.connection_strings import ConnectionString
 
 MAX_LENGTH = 40
 _GENERIC_WORD = re.compile(
@@ -16,14 +16,9 @@ _GENERIC_WORD = re.compile(
 )
 
 
-def suggest_name(connection_string: str, taken: Collection[str]) -> str:
-    """Return a name that isn't `taken`; "" if the connection string is invalid."""
-    try:
-        connection = parse_connection_string(connection_string)
-        hosts = [host.lower() for host, _port in values.servers(connection.servers)]
-    except ValueError:
-        return ""
-
+def suggest_name(connection: ConnectionString, taken: Collection[str]) -> str:
+    """Return a name that isn't `taken`."""
+    hosts = [host for host, _port in values.servers(connection.servers)]
     stem = _find_common_name(hosts) or _to_name(connection.path) or _name_after_address(hosts[0])
     stem = stem[:MAX_LENGTH]
     numbered = (f"{stem}-{number}" for number in itertools.count(2))

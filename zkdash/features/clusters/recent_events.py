@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from markupsafe import Markup
@@ -44,7 +43,7 @@ async def render_recent_events(visible: Visible, cluster: str, outages: Iterable
     rows = [row for row in page.rows if row.event is None or row.event.cause not in MONITORING_CAUSES]
     alerts = visible.unfiltered.alerts.current.get(cluster)
     # These alerts aren't worded for the reader, who may not be allowed to read a note.
-    without_notes = [replace(alert, acknowledged_note="") for group in alerts.groups for alert in group.incidents]
+    without_notes = [alert.keep_notes(lambda _: False) for group in alerts.groups for alert in group.incidents]
 
     entries = [
         *(row.entry for row in reversed(rows)),

@@ -119,7 +119,7 @@ def _find_credentials(settings: Settings) -> tuple[str, str]:
     """Return their kind and their user. A value without a colon may be a password."""
     for credentials, key in KEY_BY_CREDENTIALS.items():
         if key in settings:
-            user, colon, _password = settings[key].partition(":")
+            user, colon, _password = settings[key].removeprefix("`").partition(":")
             return credentials, user if colon else ""
     return "", ""
 
@@ -138,8 +138,6 @@ def _shorten_admin_url(text: str) -> str:
 
 def to_settings(form: ClusterForm, stored: Settings) -> Settings:
     """Return the options for an `Edit`. Credentials are left out if the `stored` ones stay. Raises Refused."""
-    if not form.servers:
-        raise Refused({"servers": "enter a connection string, such as zk1:2181,zk2:2181,zk3:2181"})
     return {
         "servers": form.servers,
         "tls": "yes" if form.tls else "",
@@ -161,7 +159,8 @@ def _to_credential_settings(form: ClusterForm, stored: Settings) -> Mapping[str,
         raise Refused({"user": "enter a user name, without a colon"})
 
     if form.password:
-        settings[key] = f"{form.user}:{form.password}"
+        pair = f"{form.user}:{form.password}"
+        settings[key] = pair if pair == pair.rstrip() else f"`{pair}`"
     elif (form.credentials, form.user) == _find_credentials(stored):
         del settings[key]
     else:

@@ -38,6 +38,7 @@ from zkdash.config.ini import ConfigError
 from zkdash.config.sign_in_file import explain_why_unavailable, is_restart_due, list_own_files, read_sections
 from zkdash.config.web import WebConfig
 from zkdash.store import Store
+from zkdash.store.lock import note_listen_argument
 
 pytestmark = pytest.mark.slow
 URL = "https://zk.example.com:2180"
@@ -616,3 +617,25 @@ def test_restore_brings_back_a_file_without_which_zkdash_does_not_start(machine)
     (machine.folder / "zkdash.users").unlink()
     machine.run("restore", str(machine.folder / "backup"))
     assert list_roles(machine.start())["admin"] == {"ada"}
+
+
+def test_port_of_the_last_run_is_used_and_can_be_changed(machine):
+    note_listen_argument(machine.folder / "zkdash.sqlite", "127.0.0.1:31880")
+    machine.conf.write_text("[web]\npublic_url = http://zk.example.com\n")
+    output = machine.run("setup", "ada")
+    assert ("Sign in at https://zk.example.com:31880\n" in output, "without --listen" in output) == (True, True)
+    assert [port for _, port in machine.load().web.listen] == [31880]
+
+    machine.run("setup", "ada", "--listen", "9443")
+    web = machine.load().web
+    assert (web.public_url, web.listen) == ("https://zk.example.com:9443", (("0.0.0.0", 9443),))  # noqa: S104 - nothing listens
+
+
+def test_sign_in_file_is_read_as_the_loader_reads_it(machine):
+    machine.set_up()
+    text = machine.sign_in.read_text().replace("sign_in = basic", "sign_in = Basic")
+    text = text.replace("groups = role:admin", "groups = ops  # not role:admin").replace(".users", ".users  # ours")
+    machine.sign_in.write_text(text)
+
+    assert "bob is an admin" in machine.run("setup", "bob")
+    assert list_roles(machine.load())["admin"] == {"ada", "bob"}

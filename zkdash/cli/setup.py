@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -33,6 +34,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
 from zkdash.config import people, saved, sign_in_file, values
 from zkdash.config.access import GRANT_PREFIX, AccessConfig, User
+from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.https import parse_listen
 from zkdash.config.ini import ConfigError, read
 from zkdash.config.options import read_section
@@ -43,6 +45,7 @@ from zkdash.config.web import WebConfig
 from zkdash.store import Store, sign_in_setup
 from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.lock import read_listen_argument
 from zkdash.store.schema import Connection
 
 _EVERYBODY = f"{GRANT_PREFIX}setup-everybody"
@@ -71,6 +74,9 @@ def parser() -> Parser:
         help="take over earlier share links even if visitors on other machines could create them",
     )
     add_config_option(parser, "the configuration that zkdash runs with")
+    parser.add_argument(
+        "--listen", metavar="ADDRESS", help="the address to listen on (default: that of zkdash's last run)"
+    )
     parser.add_argument("--store", metavar="URL", help="the database, if zkdash runs with --store")
     return parser
 
@@ -91,6 +97,7 @@ class _Current:
     web: WebConfig
     access: AccessConfig
     has_grants: bool
+    has_listen_argument: bool
 
     @property
     def is_private(self) -> bool:
@@ -127,10 +134,17 @@ def _read_own_files(options: argparse.Namespace) -> _Current:
     document = read(installation.files, installation.environ, find_forms)
     if options.store is not None:
         document.override("store", "url", options.store, source="--store")
+    store_url = read_store(document, installation.environ).url
+    listen = options.listen or (
+        read_listen_argument(database_file(store_url)) if store_url.startswith("sqlite:") else ""
+    )
+    if listen:
+        document.override("web", "listen", listen, source="--listen")
     current = _Current(
         installation,
         all_files=tuple(document.files),
-        store_url=read_store(document, installation.environ).url,
+        store_url=store_url,
+        has_listen_argument=bool(listen),
         web=read_section(document, "web", WebConfig),
         access=read_section(document, "access", AccessConfig),
         has_grants=bool(document.list_sections(GRANT_PREFIX)),
@@ -152,13 +166,13 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     _check_database(current, files)
 
     url = sections["web"]["public_url"]
-    users_file = files.sign_in.parent / sections["access"]["users_file"]
+    users_file = files.sign_in.parent / _clean_word(sections["access"]["users_file"])
     users = people.load_users(users_file)
     name = _find_name(users, options.name) or options.name
     has_own_certificate = sections["web"].get("cert") != files.certificate.name
     if not has_own_certificate and "key_password" not in sections["web"]:
         setup_certificate.check_pair(files.certificate, files.key)
-    _explain_url(url, sections["web"]["listen"])
+    _explain_url(url, _clean_word(sections["web"]["listen"]))
     new_hash = _ask_for_password(name, is_new=name not in users)
     named_admins = people.list_named_admins(sections)
     people.use_role_grants(sections)
@@ -185,7 +199,7 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     _report_links(owner, titles, url)
     needs_restart = sections != old_sections or bool(owner)
     is_self_signed = not has_own_certificate and not setup_certificate.is_somebody_elses(files.certificate)
-    _report_next_steps(current.installation, url, needs_restart=needs_restart)
+    _report_next_steps(current, url, needs_restart=needs_restart)
     if is_self_signed:
         say("\nBrowsers warn of the self-signed certificate. To end that, replace these with your own:")
         say(f"  {files.certificate}\n  {files.key}")
@@ -206,10 +220,15 @@ def _check_database(current: _Current, files: SetupFiles) -> None:
 
 
 def _choose_sections(current: _Current, files: SetupFiles, old: Sections, url: str | None) -> Sections:
-    """Return the content of the sign-in file. What it already has stays, except for the URL."""
+    """Return the content of the sign-in file. What it already has stays, except for the URL and --listen."""
     if old:
         sections = {section: dict(settings) for section, settings in old.items()}
-        sections["web"]["public_url"] = url or old["web"]["public_url"]
+        web, old_port = sections["web"], parse_listen(_clean_word(old["web"]["listen"]))[0][1]
+        web["public_url"] = url or _clean_word(web["public_url"])
+        if current.has_listen_argument and (port := current.web.listen[0][1]) != old_port:
+            web["listen"] = setup_address.choose_listen(current.web, web["public_url"])
+            if not url and not current.installation.is_image:  # a container's port may be published as another one
+                web["public_url"] = re.sub(f":{old_port}(?=/|$)", f":{port}", web["public_url"], count=1)
         return sections
 
     url = url or setup_address.choose_url(current.web, is_image=current.installation.is_image)
@@ -219,6 +238,11 @@ def _choose_sections(current: _Current, files: SetupFiles, old: Sections, url: s
         **({} if current.has_grants else {_EVERYBODY: {"users": "*", "role": "viewer"}}),
         "access": {"sign_in": "basic", "users_file": files.users.name},
     }
+
+
+def _clean_word(written: str) -> str:
+    """Return a value of the sign-in file as the loader reads it: people may have added a comment."""
+    return clean_value(written, Form.WORD)[0]
 
 
 def _find_name(users: dict[str, User], name: str, *, ignore_case: bool = True) -> str:
@@ -283,10 +307,9 @@ def _report_links(owner: str, titles: list[str], url: str) -> None:
         say(f"  {escape_invisible(title)}")
 
 
-def _report_next_steps(installation: Installation, url: str, *, needs_restart: bool) -> None:
-    steps = [
-        _describe_restart(installation) if needs_restart else "If zkdash doesn't ask for a sign-in yet, restart it."
-    ]
+def _report_next_steps(current: _Current, url: str, *, needs_restart: bool) -> None:
+    installation = current.installation
+    steps = [_describe_restart(current) if needs_restart else "If zkdash doesn't ask for a sign-in yet, restart it."]
     steps.append(f"Sign in at {url}")
     steps.append(f"Add a colleague: {installation.format_command('user', 'add', 'NAME')}")
     say("\nNext:")
@@ -294,12 +317,14 @@ def _report_next_steps(installation: Installation, url: str, *, needs_restart: b
         say(f"  {number}. {step}")
 
 
-def _describe_restart(installation: Installation) -> str:
+def _describe_restart(current: _Current) -> str:
+    installation = current.installation
     if installation.is_image:
         return "Restart the container. If its port is only published on 127.0.0.1, recreate it with the same volume."
     if installation.is_service:
         return "Restart zkdash: sudo systemctl restart zkdash"
-    return "Restart zkdash: stop it, and start it as before."
+    change = ", but without --listen" if current.has_listen_argument else ""
+    return f"Restart zkdash: stop it, and start it as before{change}."
 
 
 def _undo(current: _Current, files: SetupFiles) -> None:

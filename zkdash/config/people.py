@@ -13,6 +13,7 @@ from pathlib import Path
 from zkdash.common import StartError
 from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, User, read_users, write_users
+from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.sign_in_file import Sections
 
 ROLES = ("viewer", *GROUP_BY_ROLE)
@@ -35,7 +36,7 @@ def with_role(user: User, role: str) -> User:
 def list_named_admins(sections: Mapping[str, Mapping[str, str | None]]) -> list[str]:
     """Return the names in the admins' grant of a sign-in file; none if somebody has put more than names there."""
     users = sections.get(ADMINS, {}).get("users") or ""
-    names = list(values.words(users.partition(" #")[0]))
+    names = values.words(remove_doubtful_comments(users))
     return names if all(map(PLAIN_NAME.fullmatch, names)) else []
 
 
@@ -46,7 +47,7 @@ def use_role_grants(sections: Sections) -> None:
     for role, group in GROUP_BY_ROLE.items():
         grant = sections.setdefault(f"{GRANT_PREFIX}setup-{role}s", {"groups": group, "role": role})
         groups = grant.get("groups", "")
-        if group not in values.words(groups):
+        if group not in values.words(remove_doubtful_comments(groups)):
             grant["groups"] = f"{group}, {groups}" if groups else group  # a comment may follow the others
 
 

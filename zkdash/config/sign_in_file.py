@@ -17,6 +17,7 @@ from zkdash.common.files import write_file
 from zkdash.common.installation import Installation
 from zkdash.config import values
 from zkdash.config.access import GRANT_PREFIX, AccessConfig
+from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.https import list_https_addresses, parse_listen
 from zkdash.config.ini import ConfigError, ConfigProblem, Document, SourceLocation, parse_sections, read, redact
 from zkdash.config.saved import SAVED_SUFFIX, find_own_file, format_section
@@ -140,7 +141,7 @@ def _describe_damage(path: Path) -> Iterator[str]:
         yield "a newer zkdash wrote this file: start that version"
     elif errors:
         yield f"line {errors[0].place.line} is neither a [section] nor a new option of one. {_HOW_TO_REPAIR}"
-    elif values.words(sections.get("access", {}).get("sign_in", ""))[:1] != ["basic"]:
+    elif clean_value(sections.get("access", {}).get("sign_in", ""), Form.WORD)[0].lower() != "basic":
         yield f"[access] sign_in = basic is missing, and zkdash won't let everybody in. {_HOW_TO_REPAIR}"
     else:
         yield from _describe_wrong_options(sections)

@@ -38,6 +38,20 @@ def lock_database(database: Path, *, wait_s: float = 0.0) -> Iterator[None]:
         yield
 
 
+def note_listen_argument(database: Path, listen: str) -> None:
+    """Leave the --listen of a running zkdash in its lock file, or "": no other file has it. This blocks."""
+    with suppress(OSError), open(_open_lock_file(database), "w", encoding="utf-8") as file:
+        file.truncate()
+        file.write(listen)
+
+
+def read_listen_argument(database: Path) -> str:
+    """Return the --listen of the zkdash that ran last; "" if it had none."""
+    with suppress(OSError):
+        return Path(f"{database}.lock").read_text(encoding="utf-8", errors="replace")
+    return ""
+
+
 def _open_lock_file(database: Path) -> int:
     """Locking the database itself would lock out SQLite on macOS and NFS, and a restore replaces that file.
 

@@ -9,8 +9,12 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import Page, expect
 
+from tests.conftest import kazoo_client
+from tests.support.deadlines import patience_s
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
+from tests.support.servers.zookeeper import Ensemble
+from zkdash.features.znodes.view import Tab
 from zkdash.znodes.stat import hex_id
 
 OpenPage = Callable[..., Page]
@@ -50,3 +54,51 @@ def test_holder_tab_keeps_its_content_when_the_znode_changes(
     expect(page.locator(".node__facts")).to_contain_text("18 bytes")
     expect(page.locator("#holder dl")).to_be_visible()
     assert [url for url in asked if "/holder" in url] == []
+
+
+def read_part(page: Page) -> str:
+    """Return the text of the tab, without what changes by itself: times, counts and the ports of clients."""
+    return re.sub(r"\b\d+( ?\w+ ago)?|just now", "", page.locator("#node-part").inner_text())
+
+
+@pytest.mark.long
+@pytest.mark.timeout(20 * patience_s())
+def test_every_open_tab_equals_a_reload_after_a_restart_and_a_new_owner(tmp_path, zkdash, open_page):
+    with Ensemble(1, tmp_path / "servers", whitelist="srvr") as ensemble:
+        (server,) = ensemble.servers
+        with kazoo_client(server.address) as first:
+            first.create("/mine", b"first", ephemeral=True)
+            probing = "probe_every = 1s\nprobe_full_every = 2s\nadmin = off\n"
+            dash = zkdash(config=f"[zookeeper:znodes-test]\nservers = {server.address}\n{probing}").start()
+            dash.wait_for(
+                lambda: "4lw.commands" in dash.get("/clusters/znodes-test/znodes?tab=holder").text, 30, "advice"
+            )
+            urls = [f"/clusters/znodes-test/znodes{path}?tab={tab}" for path in ("/mine", "") for tab in Tab]
+            context = open_page(own=True).context
+            pages = [context.new_page() for _ in urls]
+            for page, url in zip(pages, urls, strict=True):
+                assert page.goto(dash.url(url)).status == 200
+                page.evaluate("window.neverReloaded = true")
+
+            server.config["4lw.commands.whitelist"] = "srvr,ruok,mntr,conf,cons,dump,wchp"
+            server.kill()
+            dash.wait_state("znodes-test", "SUSPENDED")
+            server.start()
+            with kazoo_client(server.address) as second:
+                takeover = second.transaction()
+                takeover.delete("/mine")
+                takeover.create("/mine", b"second", ephemeral=True)
+                takeover.commit()
+
+                owner_tab = pages[urls.index("/clusters/znodes-test/znodes/mine?tab=holder")]
+                expect(owner_tab.locator("#holder dl")).to_contain_text(hex_id(second.client_id[0]), timeout=60_000)
+                fresh = context.new_page()
+                for page in pages:
+                    fresh.goto(page.url)
+                    expect(fresh.locator("[aria-busy]")).to_have_count(0)
+                    dash.wait_for(
+                        lambda page=page: page.wait_for_timeout(100) or read_part(page) == read_part(fresh),
+                        30,
+                        page.url,
+                    )
+                    assert page.evaluate("window.neverReloaded"), page.url

@@ -40,7 +40,9 @@ async def test_masked_secrets_are_counted_as_not_compared(value: bytes, masked: 
     result, html = await compare(WalkedZnode("/a", value), WalkedZnode("/b", value), [])
 
     assert (result["same"], result["masked"]) == (1, masked)
-    assert html.count("Masked secrets in 1 znode weren't compared") == masked
+    assert html.count("Masked parts of 1 znode weren't compared") == masked
+    assert f"<strong>{1 - masked}</strong> identical" in html
+    assert html.count("<strong>1</strong> may differ where masked") == masked
     assert html.count("No differences") == 1 - masked
 
 

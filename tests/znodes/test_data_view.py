@@ -7,6 +7,7 @@ import json
 
 import pytest
 
+from zkdash.common.invisible import escape_invisible
 from zkdash.znodes.data_view import (
     TextPosition,
     View,
@@ -96,3 +97,23 @@ async def test_further_pages_of_a_value_are_not_decoded_again(monkeypatch):
 
     assert second == build_data_view(value, first.view, TextPosition(offset=first.page.next))
     assert (second.page.first, as_text.page.total) == (2001, 1)
+
+
+def list_spans(data: bytes, find: str = "") -> list[tuple[str, str]]:
+    (line,) = build_data_view(data, None, TextPosition(find=find)).page.lines
+    return [(span.text, span.style) for span in line.spans]
+
+
+@pytest.mark.parametrize("text", ["a 🧑‍💻 b", "❤️ 🏳️‍🌈 1️⃣", "می‌خواهم", "🏴󠁧󠁢󠁳󠁣󠁴󠁿 flag"])
+def test_joiners_of_emoji_and_letters_are_only_marked_in_names(text: str) -> None:
+    assert list_spans(text.encode()) == [(text, "")]
+    assert escape_invisible(text) != text
+
+
+@pytest.mark.parametrize("text", ["ad\u200dmin", "🧑\u200d\u200d💻 x", "admin\ufe0f", "می\u202e more"])
+def test_other_invisible_characters_are_marked(text: str) -> None:
+    assert "unseen" in dict(map(reversed, list_spans(text.encode())))
+
+
+def test_escaped_text_is_found_as_the_search_finds_it() -> None:
+    assert list_spans(rb"pay: \u652F\u4ed8 or Z\u00dcrich", "支付")[1] == (r"\u652F\u4ed8", "found found--current")

@@ -13,6 +13,12 @@ _INVISIBLE = (
     "\ud800-\udfff"  # surrogates, which represent bytes that aren't UTF-8
     "\ue000-\uf8ff\U000e0000-\U000e0fff\U000f0000-\U0010ffff"  # private use and tags, which fonts don't show
 )
+_JOINER_IN_PLACE = re.compile(
+    f"(?<=[^\x00-\u05ff{_INVISIBLE}])(?:[\ufe0e\ufe0f]\u200d?|[\u200c\u200d])"  # emoji; Persian and Indic letters
+    "|(?<=[©®])\ufe0f|(?<=[0-9#*])\ufe0f(?=\u20e3)"  # keycaps
+    "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]{5}\U000e007f"  # the flags of England, Scotland and Wales
+)
+"""Invisible characters that shape the visible ones around them. Only in names and paths do they mislead."""
 INVISIBLE_CHARACTERS = re.compile(f"[{_INVISIBLE}]+")
 INVISIBLE_IN_NAMES = re.compile(f"[{_INVISIBLE}\t\n]+")
 SURROGATE = re.compile("[\ud800-\udfff]")
@@ -30,10 +36,15 @@ class Piece:
 def split_at_invisible(
     text: str, limit: int = MAX_PIECES, invisible_pattern: re.Pattern[str] = INVISIBLE_CHARACTERS
 ) -> tuple[tuple[Piece, ...], int]:
-    """Split a text into pieces, at most `limit` of them marked. Also returns how many characters they cover."""
+    """Split a text into pieces, at most `limit` of them marked. Also returns how many characters they cover.
+
+    Except in names, the joiners of emoji and letters aren't marked.
+    """
     pieces: list[Piece] = []
     position = 0
-    for marked_count, match in enumerate(invisible_pattern.finditer(text)):
+    is_name = invisible_pattern is INVISIBLE_IN_NAMES
+    matches = (match for match in invisible_pattern.finditer(text) if is_name or not _is_joiner(match))
+    for marked_count, match in enumerate(matches):
         if marked_count == limit:
             return tuple(pieces), position
         if match.start() > position:
@@ -43,6 +54,22 @@ def split_at_invisible(
     if position < len(text):
         pieces.append(Piece(text[position:]))
     return tuple(pieces), len(text)
+
+
+def _is_joiner(invisible: re.Match[str]) -> bool:
+    joiner = _JOINER_IN_PLACE.match(invisible.string, invisible.start())
+    return joiner is not None and joiner.end() == invisible.end()
+
+
+def find_unprintable(text: str) -> str:
+    """Return the first character that has no place in a line that people write, such as "U+202E"; else ""."""
+    return next((f"U+{ord(each):04X}" for each in _JOINER_IN_PLACE.sub("", text) if not each.isprintable()), "")
+
+
+def escape_in_prose(text: str) -> str:
+    """Like `escape_invisible`, for what people write: emoji and joined letters stay whole."""
+    pieces, covered_length = split_at_invisible(text)
+    return "".join(piece.text for piece in pieces) + escape_invisible(text[covered_length:])
 
 
 def is_plain(name: str) -> bool:

@@ -27,6 +27,8 @@ from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.crawl import CrawlProgress
 
+MAX_UNDECIDED_PATHS = 20
+
 
 class DifferenceKind(enum.StrEnum):
     """The kind of a difference."""
@@ -169,6 +171,9 @@ class CompareJob(Job):
         ]
         self._reset_sides()
         self.counts = Counts()
+        self.undecided_count = 0
+        """How many of the same znodes have masked parts. Comparing these would let people guess a secret."""
+        self.undecided_paths: list[str] = []
         self.records = ResultFile()
         self._last_compared_path = ""
         self._pending_subtree_record: dict[str, Any] | None = None
@@ -266,6 +271,9 @@ class CompareJob(Job):
             self.counts.same += 1
         if list_applied_rules(left.value) or list_applied_rules(right.value):
             self.counts.masked += 1
+            self.undecided_count += not changes
+            if not changes and len(self.undecided_paths) < MAX_UNDECIDED_PATHS:
+                self.undecided_paths.append(path)
 
     def _skips_children(self, side: CompareSide, znode: WalkedZnode) -> bool:
         return not self.reads_huge_lists and znode.stat is not None and side.cluster.is_huge(znode.stat.numChildren)

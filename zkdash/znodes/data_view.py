@@ -31,6 +31,7 @@ from zkdash.znodes.formats import (
 )
 from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, detect, render_body, unpack_layers
 from zkdash.znodes.formats.text import CHARSETS, NOT_UTF8, TEXT, depends_on_charset, is_plain, may_be_in_other_charset
+from zkdash.znodes.patterns import spell_with_escapes
 
 PAGE_CHARS = 256 * 1024
 PAGE_LINES = 2_000
@@ -145,12 +146,13 @@ class _Highlight(NamedTuple):
 class _Hits:
     """The matches of a search in a text, without overlaps, and which of them is selected."""
 
-    def __init__(self, text: str, needle: str, position: TextPosition) -> None:
-        matches = islice(re.finditer(re.escape(needle), text), MAX_HITS + 1) if position.find else ()
-        starts = [match.start() for match in matches]
+    def __init__(self, text: str, expression: str, position: TextPosition) -> None:
+        matches = islice(re.finditer(expression, text), MAX_HITS + 1) if position.find else ()
+        spans = [match.span() for match in matches]
 
-        self.starts = starts[:MAX_HITS]
-        self._has_more = len(starts) > MAX_HITS
+        self.spans = spans[:MAX_HITS]
+        self.starts = [start for start, _end in self.spans]
+        self._has_more = len(spans) > MAX_HITS
         self._typed_text = position.find
         self._current_number = min(max(position.hit, 1), len(self.starts))
         self.current_start = self.starts[self._current_number - 1] if self.starts else None
@@ -180,7 +182,7 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
         return text.count("\n", 0, offset) + 1
 
     folded_text = fold_case(text) if position.find else ""
-    hits = _Hits(folded_text, fold_case(position.find), position)
+    hits = _Hits(folded_text, fold_case(spell_with_escapes(position.find)), position)  # as a search finds it
 
     page_starts = _find_page_starts(text)
     page_index = bisect_right(page_starts, _choose_text_offset(text, position, hits)) - 1
@@ -188,7 +190,7 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
     end = page_starts[page_index + 1] if page_index + 1 < len(page_starts) else len(text)
 
     first_line = line_number_at(start)
-    highlights = _find_highlights(hits, hit_length=len(position.find), page_start=start, page_end=end)
+    highlights = _find_highlights(hits, page_start=start, page_end=end)
     begins_a_line = start == 0 or text[start - 1] == "\n"
     lines = _to_lines(text[start:end], highlights, first_line=first_line, begins_a_line=begins_a_line)
     return TextPage(
@@ -214,10 +216,9 @@ def _choose_text_offset(text: str, position: TextPosition, hits: _Hits) -> int:
     return position.offset
 
 
-def _find_highlights(hits: _Hits, *, hit_length: int, page_start: int, page_end: int) -> list[_Highlight]:
+def _find_highlights(hits: _Hits, *, page_start: int, page_end: int) -> list[_Highlight]:
     highlights = []
-    for hit_start in hits.starts:
-        hit_end = hit_start + hit_length
+    for hit_start, hit_end in hits.spans:
         if hit_end > page_start and hit_start < page_end:
             is_current = hit_start == hits.current_start and hit_start >= page_start
             style = CURRENT_MATCH_STYLE if is_current else MATCH_STYLE
@@ -319,7 +320,7 @@ class _VisibleCharacterTable(dict[int, str]):
 def _find_dump_page(dump: Dump, position: TextPosition) -> TextPage:
     size = len(dump.data)
     searched_text, needle = _prepare_byte_search(dump.data, position.find)
-    hits = _Hits(searched_text, needle, position)
+    hits = _Hits(searched_text, re.escape(needle), position)
 
     if position.line > 1:
         offset = (position.line - 1) * ROW_BYTES

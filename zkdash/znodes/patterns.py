@@ -72,7 +72,7 @@ def compile_data_finder(
     _check_length(text)
     if mode is MatchMode.GLOB:
         raise BadPattern("Globs only work for names. Search data by text or by regular expression.")
-    source = _spell_with_escapes(text) if mode is MatchMode.TEXT else text
+    source = spell_with_escapes(text) if mode is MatchMode.TEXT else text
     search_text = _compile(source, case_sensitive=case_sensitive).search
     search_bytes = _compile(source.encode(), case_sensitive=case_sensitive).search
     may_match_decoded = _compile_charset_filter(text, case_sensitive=case_sensitive) if mode is MatchMode.TEXT else None
@@ -93,7 +93,7 @@ def compile_data_finder(
     return search
 
 
-def _spell_with_escapes(text: str) -> str:
+def spell_with_escapes(text: str) -> str:
     """Return the expression for a text, also as JSON and Java's properties escape it, and as JSON isn't indented."""
     expressions = []
     for index, character in enumerate(text):

@@ -21,6 +21,9 @@ from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephe
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.crawl import Batch
 
+MAX_BUFFER = 0xF_FFFF
+"""The default of jute.maxbuffer: the most bytes in a request to a server, or a response to a Java client."""
+NEAR_LIMIT_FRACTION = 0.8
 MAX_TRACKED_CHILDREN = 20_000
 MAX_LISTED_CHILDREN = 100
 MIN_CROWDED_CHILDREN = 3_000
@@ -268,3 +271,7 @@ class Usage:
             self.others.add(subtree)
             self.combined_child_count += 1
             del self._totals_by_child[subtree.name]
+
+
+def is_near_max_buffer(size_bytes: int) -> bool:
+    return size_bytes > NEAR_LIMIT_FRACTION * MAX_BUFFER

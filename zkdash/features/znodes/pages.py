@@ -429,12 +429,12 @@ async def follow_znode(request: web.Request) -> AsyncGenerator[None]:
 
 def parse_znode_path(request: web.Request) -> str:
     """Return the znode's path in the URL. Raises InvalidPath, or a redirect if the URL has extra slashes."""
-    cluster_url, znodes_segment, encoded_path = request.rel_url.raw_path.partition("/znodes")
+    _nothing, tree_url, encoded_path = re.split("^(.*?/clusters/[^/]+/[^/]+)", request.rel_url.raw_path)
     path = paths.from_url(encoded_path)
 
     has_extra_slashes = "//" in encoded_path or (encoded_path.endswith("/") and encoded_path != "/")
     if has_extra_slashes:
-        canonical_url = cluster_url + znodes_segment + paths.to_url(path)
+        canonical_url = tree_url + paths.to_url(path)
         if request.query:
             canonical_url += f"?{request.rel_url.raw_query_string}"
         raise web.HTTPPermanentRedirect(canonical_url)

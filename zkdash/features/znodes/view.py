@@ -14,7 +14,7 @@ from kazoo.protocol.states import ZnodeStat
 from markupsafe import Markup, escape
 
 from zkdash.common.clock import now_ms
-from zkdash.common.invisible import escape_invisible
+from zkdash.common.invisible import escape_in_prose
 from zkdash.features.znodes.whole_values import decode_whole_values
 from zkdash.web.core import urls
 from zkdash.web.core.formatting import SHORT_TAIL_LENGTH, render_child_name, render_name, render_number, render_time
@@ -283,7 +283,7 @@ def _render_data_cell(preview: str, whole_value: str) -> str:
     if len(whole_value) <= 2 * SHORT_TAIL_LENGTH:
         return f'<td class="mono children__start"{_render_hover_text(start)}>{start}</td>'
 
-    text = escape("\n".join(map(escape_invisible, whole_value.expandtabs(4).splitlines())))
+    text = escape("\n".join(map(escape_in_prose, whole_value.expandtabs(4).splitlines())))
     details = f'<details class="children__value"><summary>{start}</summary><pre>{text}</pre></details>'
     return f'<td class="mono children__start">{details}</td>'
 

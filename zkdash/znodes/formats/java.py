@@ -5,11 +5,13 @@ Source: Java Object Serialization Specification, version 6, chapter 6 (the strea
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from zkdash.common.invisible import find_unprintable
 from zkdash.common.words import count
 from zkdash.znodes.formats import LIMITS, Body, Confidence, Content, Format, Guess, Lines
 
@@ -23,7 +25,8 @@ EXTERNALIZABLE = 4
 BLOCK_DATA = 8
 SERIAL_VERSION_BYTES = 8
 STRING_LENGTH_BYTES = 2
-MAX_BYTES_PER_CHAR = 4
+MAX_BYTES_PER_CHAR = 6
+SURROGATE_PAIR = re.compile(rb"\xed[\xa0-\xaf][\x80-\xbf]\xed[\xb0-\xbf][\x80-\xbf]")
 MAX_LISTED_ELEMENTS = LIMITS.value_chars // 4
 # Format characters of `struct`.
 UNSIGNED_SHORT = "H"
@@ -93,12 +96,21 @@ def _read_strings(block: bytes) -> list[str]:
     while position + STRING_LENGTH_BYTES < len(block):
         start = position + STRING_LENGTH_BYTES
         end = start + int.from_bytes(block[position:start], "big")
-        text = block[start:end].decode(errors="replace")
-        if end > len(block) or not text.isprintable() or "\ufffd" in text:
+        text = _to_utf8(block[start:end]).decode(errors="replace")
+        if end > len(block) or find_unprintable(text) or "\ufffd" in text:
             return []
         texts.append(text)
         position = end
     return texts if position == len(block) else []
+
+
+def _to_utf8(modified: bytes) -> bytes:
+    """Java's modified UTF-8 has two bytes for NUL, and encodes each half of a character such as an emoji by itself."""
+
+    def join(pair: re.Match[bytes]) -> bytes:
+        return pair[0].decode(errors="surrogatepass").encode("utf-16", "surrogatepass").decode("utf-16").encode()
+
+    return SURROGATE_PAIR.sub(join, modified).replace(b"\xc0\x80", b"\0")
 
 
 class JavaReader:
@@ -292,7 +304,8 @@ class JavaReader:
 
     def _read_utf(self, size: int) -> str:
         """Return text in modified UTF-8, shortened if it's long; invalid bytes are escaped."""
-        text = self._read_bytes(size)[: MAX_BYTES_PER_CHAR * LIMITS.value_chars].decode("utf-8", "backslashreplace")
+        start = self._read_bytes(size)[: MAX_BYTES_PER_CHAR * (LIMITS.value_chars + 1)]
+        text = _to_utf8(start).decode("utf-8", "backslashreplace")
         return text[: LIMITS.value_chars] + ("…" if len(text) > LIMITS.value_chars else "")
 
     def _read_primitive(self, code: str) -> str:

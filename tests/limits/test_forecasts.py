@@ -368,7 +368,9 @@ def test_java_client_reads_a_large_znode_only_with_the_offered_option(
     dash = zkdash(f"prod={own_server.address}").start()
     dash.wait_state("prod", "CONNECTED")
     dash.api("/clusters/prod/usage")
-    forecast = foretold(dash, "znode")
+    foretold(dash, "znode")
+    by_path = {each["path"]: each for each in dash.api("/forecasts")["forecasts"] if each["check"] == "znode"}
+    forecast = by_path["/large"]
 
     def reads(path: str, *options: str) -> bool:
         java, classpath = own_server.installation.java, own_server.installation.classpath
@@ -376,7 +378,8 @@ def test_java_client_reads_a_large_znode_only_with_the_offered_option(
         printed = subprocess.run([java, *options, *shell], capture_output=True, text=True, timeout=2 * patience_s())
         return "x" * largest in printed.stdout
 
-    assert forecast["path"] == "/large"
+    assert {path: "can't read" in each["text"] for path, each in by_path.items()} == {"/fits": False, "/large": True}
+    assert "Near the default limit" in dash.get("/clusters/prod/znodes/fits?tab=stat").text
     assert (reads("/fits"), reads("/large"), reads("/large", forecast["setting"])) == (True, False, True)
 
 

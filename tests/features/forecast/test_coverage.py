@@ -96,9 +96,13 @@ def test_disk_above_its_limit_is_a_finding_without_any_history() -> None:
 
 
 def test_znode_that_java_clients_refuse_is_named_with_an_option_of_the_jvm() -> None:
-    sizes = {"/fits": MAX_BUFFER - REPLY_OVERHEAD_BYTES, "/large": MAX_BUFFER - REPLY_OVERHEAD_BYTES + 1}
-    (large,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, large_znode_bytes_by_path=sizes)
-    assert (large.path, large.setting) == ("/large", "-Djute.maxbuffer=4194304")
+    sizes = {"/far": 800_000, "/near": MAX_BUFFER - 257, "/large": MAX_BUFFER - REPLY_OVERHEAD_BYTES + 1}
+    found = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, large_znode_bytes_by_path=sizes)
+    assert {each.path: each.text[:19] for each in found} == {
+        "/near": "If it grows further",
+        "/large": "Java clients (3.6+)",
+    }
+    assert {each.setting for each in found} == {"-Djute.maxbuffer=4194304"}
 
 
 def test_used_up_numbers_let_everybody_hold_the_lock() -> None:

@@ -179,7 +179,8 @@ def test_server_that_writes_snapshots_slowly_cannot_rejoin() -> None:
     assert "Set initLimit=32 on all servers first." in find_restart_blocker(status, too_slow, {}, NOW)
     assert find_restart_blocker(status, slow, {}, NOW) == ""
     assert found(status, history(sum_snapshottime=2.0, cnt_snapshottime=0.001)) == ()
-    assert found(status, history(sum_snapshottime=17.0, cnt_snapshottime=0.001)) == (), "it doesn't grow"
+    assert found(status, history(sum_snapshottime=15.0, cnt_snapshottime=0.001)) == (), "it doesn't grow"
+    assert "most of initLimit" in found(status, history(sum_snapshottime=17.0, cnt_snapshottime=0.001))[0].text
     assert found(view(), too_slow) == (), "the limit isn't known"
 
 

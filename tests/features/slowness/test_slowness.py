@@ -330,3 +330,14 @@ def test_job_that_runs_every_night_is_usual() -> None:
         )
         assert compute_baseline_of_hour(week, now + 60_000)["zk1"].get_rate("packets_received") == 3000
         assert compute_baseline_of_hour(week, now + 12 * hour)["zk1"].get_rate("packets_received") == 33
+
+
+@pytest.mark.parametrize(("probe_count", "neighbours_ms"), [(24, 90.0), (12, 2.0), (12, 90.0)])
+def test_long_pauses_outweigh_late_neighbours_and_few_probes(probe_count: int, neighbours_ms: float) -> None:
+    def answering(*durations_ms: float) -> Activity:
+        return Activity(IDLE_ACTIVITY.rate_by_counter, probe_durations_ms=durations_ms * (probe_count // 4))
+
+    others = dict.fromkeys(("zk1", "zk3"), answering(2.0, 2.0, 2.0, neighbours_ms))
+    (cause,) = find_causes(others | {"zk2": answering(2.0, 2.0, 1400.0, 2800.0)}, {})
+    assert (cause.kind, cause.servers) == ("pauses", ("zk2",))
+    assert find_causes(dict.fromkeys(("zk1", "zk2", "zk3"), answering(2.0, 2.0, 1400.0, 2800.0)), {}) == ()

@@ -26,14 +26,12 @@ from zkdash.features.forecast.failures import (
     predict_failure,
 )
 from zkdash.features.forecast.history import DATA_SIZE_METRIC, History, estimate_daily_growth, split_into_days
-from zkdash.znodes.usage import CrowdedParent
+from zkdash.znodes.usage import MAX_BUFFER, NEAR_LIMIT_FRACTION, CrowdedParent, is_near_max_buffer
 
 MAX_ZXID_COUNTER = 0xFFFF_FFFF
 """The last value of the lower half of a zxid. Then the leader steps down."""
 MAX_SEQUENCE_NUMBER = 0x7FFF_FFFF
 """The last number of a sequential znode. Since 3.6, all further ones get it, too; before, they get negative ones."""
-MAX_BUFFER = 0xF_FFFF
-"""The default of jute.maxbuffer: the largest answer that Java clients accept, in bytes."""
 OLD_MAX_BUFFER_BYTES = 4 << 20
 """The default of jute.maxbuffer in clients before 3.6. Advice must not lower it."""
 REPLY_OVERHEAD_BYTES = 88
@@ -50,7 +48,6 @@ HEAP_BYTES_PER_ZNODE = 325
 """What a znode needs besides its path and data. Measured on Java 17."""
 EMPTY_SERVER_HEAP_BYTES = 8 << 20
 NEARLY_FULL_HEAP_FRACTION = 0.6
-NEARLY_TOO_LONG_LIST_FRACTION = 0.8
 MAX_IDLE_PERCENT_OF_AGE = 10
 """A parent is still in use if its newest child is younger than this share of the time in which it got children."""
 INIT_LIMIT_HEADROOM_FACTOR = 3
@@ -79,7 +76,7 @@ FIX_BY_CHECK = {
     ),
     "rejoin": Fix("Raise initLimit or use a faster disk", "Do a rolling restart, leader last, with:"),
     "list": Fix("Delete stale children", "Until then, start Java clients with:"),
-    "znode": Fix("Store less data in the znode", "Until then, start Java clients with:"),
+    "znode": Fix("Store less data in the znode", "Until then, start the servers and Java clients with:"),
     "disk": Fix(
         "Purge old snapshots and logs",
         "If the disk has room, raise the disk-use threshold instead. If autopurge is off, this line in zoo.cfg keeps "
@@ -309,10 +306,10 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
         snapshot_ms = history.estimate_snapshot_ms(server)
         growth_bytes_per_ms = history.estimate_growth_per_ms(server, DATA_SIZE_METRIC)
 
-        is_too_slow = 0 < init_limit_ms <= snapshot_ms
+        is_near_limit = 0 < NEAR_LIMIT_FRACTION * init_limit_ms <= snapshot_ms
         needs_half_of_limit = 0 < init_limit_ms <= 2 * snapshot_ms
         is_getting_too_slow = growth_bytes_per_ms > 0 and needs_half_of_limit
-        if not is_too_slow and not is_getting_too_slow:
+        if not is_near_limit and not is_getting_too_slow:
             continue
 
         too_slow_at = None
@@ -322,12 +319,14 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
             # The usual time is that for the usual size, not for today's.
             snapshot_ms *= current_bytes / median(hourly_data_bytes)
             bytes_left = (init_limit_ms / snapshot_ms - 1) * current_bytes
-            if bytes_left > 0:
+            if bytes_left > 0 and (not is_near_limit or bytes_left / growth_bytes_per_ms < HORIZON_MS):
                 too_slow_at = round(now + bytes_left / growth_bytes_per_ms)
 
         text = f"{server} needs several attempts to rejoin if it loses its data."
         if server not in status.verdict.observers:
             text = f"If {server} is elected, its followers time out, which can leave no leader. {text}"
+        if too_slow_at is None and snapshot_ms < init_limit_ms:
+            text = f"A snapshot on {server} needs most of initLimit. Beyond that, there may be no leader."
         yield Forecast(
             check="rejoin",
             text=text,
@@ -512,7 +511,7 @@ def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecas
 
 
 def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
-    if parent.list_bytes <= NEARLY_TOO_LONG_LIST_FRACTION * MAX_BUFFER:
+    if not is_near_max_buffer(parent.list_bytes):
         return
 
     if parent.list_bytes > MAX_BUFFER:
@@ -531,21 +530,22 @@ def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
 
 def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
     for path, data_bytes in bytes_by_path.items():
-        if is_too_large_for_clients(data_bytes):
-            answer_bytes = data_bytes + REPLY_OVERHEAD_BYTES
-            yield Forecast(
-                check="znode",
-                text="Java clients (3.6+) can't read its data with default settings.",
-                evidence=f"The response is {answer_bytes:,} bytes; jute.maxbuffer defaults to {MAX_BUFFER:,}",
-                usage=_measure_size_usage([answer_bytes], MAX_BUFFER + 1),
-                setting=_suggest_max_buffer(answer_bytes),
-                path=path,
-            )
+        if not is_near_max_buffer(data_bytes):
+            continue
 
-
-def is_too_large_for_clients(data_bytes: int) -> bool:
-    """Return whether Java clients refuse a znode's data. Even by default, servers accept slightly more than that."""
-    return data_bytes + REPLY_OVERHEAD_BYTES > MAX_BUFFER
+        answer_bytes = data_bytes + REPLY_OVERHEAD_BYTES
+        if answer_bytes > MAX_BUFFER:  # even by default, servers accept slightly more than clients
+            text = "Java clients (3.6+) can't read its data with default settings."
+        else:
+            text = "If it grows further, servers with default settings disconnect every client that writes it."
+        yield Forecast(
+            check="znode",
+            text=text,
+            evidence=f"The response is {answer_bytes:,} bytes; jute.maxbuffer defaults to {MAX_BUFFER:,}",
+            usage=_measure_size_usage([answer_bytes], MAX_BUFFER + 1),
+            setting=_suggest_max_buffer(answer_bytes),
+            path=path,
+        )
 
 
 def _suggest_max_buffer(answer_bytes: int) -> str:

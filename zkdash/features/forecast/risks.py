@@ -39,7 +39,7 @@ TITLE_AND_CATEGORY_BY_CHECK = {
     "election": ("zxid rollover", Category.CAPACITY),
     "sequence": ("Sequence counter overflow", Category.CAPACITY),
     "list": ("High child count", Category.CAPACITY),
-    "znode": ("Oversized znode", Category.CAPACITY),
+    "znode": ("Large znode", Category.CAPACITY),
     "disk": ("Disk usage", Category.CAPACITY),
     "heap": ("Heap exhaustion", Category.CAPACITY),
     "files": ("File descriptor limit", Category.CAPACITY),

@@ -22,7 +22,7 @@ from zkdash.config.releases import Releases
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.forecast.checks import Forecast, compute_forecasts, find_restart_blocker, is_too_large_for_clients
+from zkdash.features.forecast.checks import Forecast, compute_forecasts, find_restart_blocker
 from zkdash.features.forecast.coverage import (
     ALL_FORECASTS_CHECK,
     Evidence,
@@ -36,7 +36,7 @@ from zkdash.features.forecast.history import HISTORY_HOURS, METRICS, History
 from zkdash.features.forecast.rules import Outlook
 from zkdash.history import HistoryService
 from zkdash.store.errors import StoreUnavailable
-from zkdash.znodes.usage import SUBTREE_COUNTED, CountedSubtree, CrowdedParent
+from zkdash.znodes.usage import SUBTREE_COUNTED, CountedSubtree, CrowdedParent, is_near_max_buffer
 from zkdash.zookeeper.admin.election_port import NoAnswer, fetch_certificate_expiry
 from zkdash.zookeeper.paths import is_within
 from zkdash.zookeeper.service import ClusterService
@@ -196,7 +196,7 @@ class ForecastService(Service):
             path: size for path, size in state.large_znode_bytes_by_path.items() if not is_counted(path)
         }
         state.large_znode_bytes_by_path |= {
-            path: size for path, size in subtree.largest.items() if is_too_large_for_clients(size)
+            path: size for path, size in subtree.largest.items() if is_near_max_buffer(size)
         }
 
         if subtree.is_whole:

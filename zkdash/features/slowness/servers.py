@@ -30,6 +30,10 @@ MIN_WRITES_TO_DISPROVE_PAUSES_PER_S = 10
 SLOW_QUANTILE = 0.88
 """The quantile at which the slowest answers to probes begin."""
 SLOW_QUANTILE_WITH_PEER_DELAY = 0.91
+OVERWHELMING_QUANTILE = 0.75
+OVERWHELMING_DELAY_MS = 500
+OVERWHELMING_FACTOR = 4
+"""A quarter of a server's answers must be this late, and take this many times as long as the others' slow ones."""
 MIN_PEER_DELAY_MS = 10
 """Messages between servers that are delayed by less show no pause."""
 UNKNOWN_DELAY_MS = math.inf
@@ -84,7 +88,8 @@ def _find_pauses_of_server(
 ) -> Slowness | None:
     activity = current_by_server[server]
     other_activities = [other for name, other in current_by_server.items() if name != server]
-    if _do_most_servers_answer_late(other_activities):
+    is_overwhelming = _has_overwhelming_delays(activity, other_activities)
+    if _do_most_servers_answer_late(other_activities) and not is_overwhelming:
         return None  # zkdash or its network is slow
 
     # A pause should also delay the messages between this server and the others.
@@ -94,7 +99,8 @@ def _find_pauses_of_server(
     if has_few_writes and peer_delay_ms < MIN_PEER_DELAY_MS:
         peer_delay_ms = UNKNOWN_DELAY_MS  # so few writes may have missed the pauses
     is_peer_delay_known = peer_delay_ms != UNKNOWN_DELAY_MS
-    if not is_peer_delay_known and len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_PEER_DELAY:
+    has_few_probes = len(activity.probe_durations_ms) < MIN_PROBES_WITHOUT_PEER_DELAY
+    if not is_peer_delay_known and has_few_probes and not is_overwhelming:
         return None  # late answers would be the only evidence, and there are too few
 
     # Compare its slow answers with those of the others. With delayed messages, fewer slow ones are enough.
@@ -126,6 +132,13 @@ def _find_pauses_of_server(
         wait_ms=slow_answer_ms,
         affects_all_servers=server == find_leader(current_by_server),
     )
+
+
+def _has_overwhelming_delays(activity: Activity, others: Sequence[Activity]) -> bool:
+    """Return whether many of a server's answers were later than a slow zkdash or chance could explain."""
+    slow_answer_of_others_ms = max(other.get_probe_quantile_ms(SLOW_QUANTILE) for other in others)
+    limit_ms = activity.fastest_probe_ms + max(OVERWHELMING_DELAY_MS, OVERWHELMING_FACTOR * slow_answer_of_others_ms)
+    return activity.get_probe_quantile_ms(OVERWHELMING_QUANTILE) > limit_ms
 
 
 def _do_most_servers_answer_late(activities: Sequence[Activity]) -> bool:

@@ -82,7 +82,7 @@ def test_only_an_admin_without_denials_saves_and_that_is_audited(zkdash, tmp_pat
         assert try_to_save(dash, sign_in(dash, name)) == {403}, name
     assert try_to_save(dash, token) == {403}
     assert try_to_save(dash, ada | {"Sec-Fetch-Site": "cross-site", "Origin": "https://elsewhere.example"}) == {403}
-    assert try_to_save(dash, {}) == {303}, "to the sign-in page"
+    assert try_to_save(dash, {}) == {401}, "signed out, with what was typed"
     assert try_to_save(dash, {}, prefix=link) <= {403, 404, 405}
     assert list_saved(dash) == []
 

@@ -17,6 +17,7 @@ from tests.release.record import RELEASES
 from tests.release.stores import load_recorded_store, read_rows
 from zkdash.access.sharing import SavedViews, ShareLinks
 from zkdash.alerts.notifiers.next_steps import NextStep, add_next_step
+from zkdash.alerts.responses import Response, parse_responses
 from zkdash.alerts.silences import Silence
 from zkdash.common.tags import ClusterIdentity
 from zkdash.features.sessions.verdict import Finding
@@ -156,3 +157,19 @@ async def test_upgrade_stores_what_was_derived_from_old_rows(store_url, tmp_path
     assert {(each["version"], each["epoch"]) for each in rows["server_changes"]} == {("v24.8.1", None), ("3.9.3", 3)}
     errors = {each["last_error"] for each in rows["deliveries"]} | {each["error"] for each in rows["attempts"]}
     assert errors == {add_next_step("sent", NextStep.USE_OWN_FORMAT)}
+
+
+@pytest.mark.slow
+async def test_upgrade_logs_the_acknowledgement_of_an_open_alert(tmp_path: Path) -> None:
+    path = tmp_path / "zkdash.sqlite"
+    path.write_bytes(lzma.decompress((RELEASES / "1.0.0/store.sqlite.xz").read_bytes()))
+    with closing(sqlite3.connect(path)) as connection, connection:
+        acknowledged = "acknowledged_at = 5, acknowledged_by = 'ada', acknowledged_note = 'ü', resolved_at = NULL"
+        connection.execute(f"UPDATE incidents SET {acknowledged}, subject = id")  # noqa: S608 - a constant
+    store = Store(f"sqlite:///{path}")
+    await store.open()
+    await store.close()
+
+    with closing(sqlite3.connect(path)) as connection:
+        ((log,),) = connection.execute("SELECT DISTINCT response_log FROM incidents")
+    assert parse_responses(log) == [Response(5, "ada", "ü")]

@@ -6,9 +6,8 @@ Every function works in its caller's transaction.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 from urllib.parse import quote
 
 from zkdash.alerts.causes import is_covered_by_acknowledging, may_share_note
@@ -22,6 +21,7 @@ from zkdash.alerts.deliveries import (
     new_delivery_id,
 )
 from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.responses import Response, format_responses
 from zkdash.alerts.samples import build_test_delivery
 from zkdash.alerts.silences import clean_line
 from zkdash.config.alerts import AlertConfig
@@ -30,7 +30,7 @@ from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
 from zkdash.store.events import take_event_lock
 from zkdash.store.queries import find_row
-from zkdash.store.rows import from_row, to_row
+from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection
 
 
@@ -38,25 +38,16 @@ class AlertNotShown(ValueError):
     """An alert isn't what the person saw when they acted on it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Acknowledgement:
-    """Who has acknowledged an incident, and when (UTC ms)."""
-
-    at: int
-    by: str
-    note: str
-
-
 async def set_acknowledgement(
     connection: Connection,
     incident_id: int,
-    acknowledgement: Acknowledgement | None,
+    response: Response,
     *,
     cluster_lookup: ClusterLookup,
     may_operate: Callable[[str], bool],
     includes: Callable[[Incident], bool],
 ) -> list[Incident]:
-    """Acknowledge an incident, or remove its acknowledgement (None). Raises LookupError.
+    """Acknowledge an incident, or remove its acknowledgement, and log that. Raises LookupError.
 
     This also covers those open incidents with the same cause that aren't worse and that the request `includes`, if the
     person may operate one of their clusters. Returns the changed incidents, this one first. Raises AlertNotShown if
@@ -70,10 +61,11 @@ async def set_acknowledgement(
     if not includes(incident):
         raise AlertNotShown("Nothing was acknowledged, because this alert has become more severe. Review it first.")
 
+    is_removal = response.kind == "unacknowledged"
     ids_to_change = {incident_id}
     ids_without_note = set()
     for other in filter(includes, await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup)):
-        if acknowledgement is None:
+        if is_removal:
             would_change = other.is_acknowledged
         else:
             was_acknowledged_separately = other.is_acknowledged and other.acknowledged_at != incident.acknowledged_at
@@ -83,17 +75,37 @@ async def set_acknowledgement(
             if not may_share_note(incident, other, cluster_lookup):
                 ids_without_note.add(other.id)
 
-    if acknowledgement is None:
-        rows = await incident_rows.set_acknowledgement(connection, ids_to_change, at=None, by="", note="")
-    else:
-        acknowledge = partial(
-            incident_rows.set_acknowledgement, connection, at=acknowledgement.at, by=acknowledgement.by
-        )
-        rows = await acknowledge(ids_to_change - ids_without_note, note=acknowledgement.note)
-        rows += await acknowledge(ids_without_note, note="") if ids_without_note else []
+    if is_removal and not incident.is_acknowledged and len(ids_to_change) == 1:
+        return [incident]
+    if not is_removal and incident.acknowledged_at is not None and _repeats(incident, response):
+        response = response._replace(at=incident.acknowledged_at)  # the form was sent twice
+    rows = await _store_response(connection, ids_to_change - ids_without_note, response)
+    rows += await _store_response(connection, ids_without_note, response._replace(note="")) if ids_without_note else []
     await incident_rows.make_notifications_due(connection, ids_to_change)
 
     rows.sort(key=lambda row: (row["id"] != incident_id, row["id"]))
+    return [from_row(Incident, row) for row in rows]
+
+
+def _repeats(incident: Incident, response: Response) -> bool:
+    """Return whether the last response was the same, apart from its time."""
+    return any(last._replace(at=response.at) == response for last in incident.responses[-1:])
+
+
+async def _store_response(connection: Connection, ids: Collection[int], response: Response) -> list[Row]:
+    await incident_rows.append_to_response_log(connection, ids, format_responses([response]))
+    if response.kind == "unacknowledged":
+        return await incident_rows.set_acknowledgement(connection, ids, at=None, by="", note="")
+    return await incident_rows.set_acknowledgement(connection, ids, at=response.at, by=response.by, note=response.note)
+
+
+async def add_late_note(connection: Connection, incident_id: int, response: Response) -> list[Incident]:
+    """Log the note of somebody who came too late to acknowledge an incident. Returns it if it has changed."""
+    await take_event_lock(connection)
+    row = await find_row(connection, schema.incidents, id=incident_id)
+    if row is None or _repeats(from_row(Incident, row), response):
+        return []
+    rows = await incident_rows.append_to_response_log(connection, [incident_id], format_responses([response]))
     return [from_row(Incident, row) for row in rows]
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from zkdash.alerts.actions import (
-    Acknowledgement,
     add_attempted_test,
+    add_late_note,
     queue_test_message,
     queue_weekly_message,
     resend_delivery,
@@ -17,6 +17,7 @@ from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.message import build_announcement
+from zkdash.alerts.responses import Response
 from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, edit_silence, extend_silence
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.store import Store
@@ -64,7 +65,7 @@ class AlertActions:
         This covers incidents with the same cause that aren't worse, as far as the request `includes` them.
         `can_operate` returns whether the person is an operator of a cluster. Raises LookupError, ValueError.
         """
-        acknowledgement = Acknowledgement(
+        acknowledgement = Response(
             at=self._now(),
             by=clean_line(by, description="your name"),
             note=clean_line(note, description="a note") if note.strip() else "",
@@ -81,12 +82,18 @@ class AlertActions:
     ) -> Incident:
         """Remove the acknowledgement of an incident and of those with the same cause. Raises LookupError."""
         L.log(NOTICE, "Acknowledgement removed.", struct_data={"incident": incident_id, "by": by})
-        return await self._set_acknowledgement(incident_id, None, may_operate=can_operate, includes=includes)
+        removal = Response(self._now(), by, kind="unacknowledged")
+        return await self._set_acknowledgement(incident_id, removal, may_operate=can_operate, includes=includes)
+
+    async def add_late_note(self, incident_id: int, by: str, note: str) -> None:
+        """Keep the note of an acknowledgement that came after the incident had resolved."""
+        response = Response(self._now(), by, note, kind="noted")
+        self._on_incidents_changed(await self._live_store.write(add_late_note, incident_id, response))
 
     async def _set_acknowledgement(
         self,
         incident_id: int,
-        acknowledgement: Acknowledgement | None,
+        response: Response,
         *,
         may_operate: Callable[[str], bool],
         includes: Callable[[Incident], bool],
@@ -94,7 +101,7 @@ class AlertActions:
         changed_incidents = await self._live_store.write(
             set_acknowledgement,
             incident_id,
-            acknowledgement,
+            response,
             cluster_lookup=self._dispatcher.settings.cluster_lookup,
             may_operate=may_operate,
             includes=includes,

@@ -393,6 +393,12 @@ async def set_acknowledgement(
     return await update_rows(connection, incidents, incidents.c.id.in_(ids), IS_OPEN, **values)
 
 
+async def append_to_response_log(connection: Connection, ids: Collection[int], line: str) -> list[Row]:
+    return await update_rows(
+        connection, incidents, incidents.c.id.in_(ids), response_log=incidents.c.response_log + line
+    )
+
+
 async def prune_incidents(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` incidents resolved before `before` that have no deliveries. Returns the number deleted."""
     its_deliveries = select(delivery_incidents.c.delivery_id).where(delivery_incidents.c.incident_id == incidents.c.id)

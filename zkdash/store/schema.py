@@ -239,6 +239,7 @@ incidents = _table_with_ids(
     _phrases_column("reason_phrases"),
     _phrases_column("resolved_why_phrases"),
     Column("follows_flapping", Boolean, nullable=False, server_default=sa.false()),
+    Column("response_log", Text, nullable=False, server_default=""),  # see zkdash.alerts.responses
     Index(None, "cluster", "resolved_at"),
 )
 # The next two tables are derived from the events. They have no foreign keys, because events are deleted without them.
@@ -261,6 +262,7 @@ outages = _table_with_ids(
     Column("marked_at", BigInteger),
     Column("linked_revision", BigInteger, nullable=False, server_default="0"),  # at which its alerts were looked up
     Column("unmonitored_ms", BigInteger, nullable=False, server_default="0"),
+    Column("applications", Text),
     Index("ix_outages_uptime", "cluster", "ended_at", "started_at", "impact", "is_own_fault", "is_planned", "mark"),
     Index(None, "cluster", "id"),
     Index(None, "event_id"),

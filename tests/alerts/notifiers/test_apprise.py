@@ -70,6 +70,12 @@ async def test_only_other_machines_are_reached_through_the_proxy(monkeypatch, va
     assert proxy.asked == [f"POST http://chat.example:{there.port}/"]
 
 
+async def test_log_of_a_mail_hides_no_word_that_its_url_also_has(mailbox: tuple[Mailbox, int]) -> None:
+    answer = await send(f"mailto://127.0.0.1:{mailbox[1]}/?from=prod@example.com&to=unreachable@example.com")
+    assert "(prod) is unreachable" in answer.request
+    assert answer.request.count("(hidden)") == 1
+
+
 async def test_mail_names_incident_and_cluster_with_a_link(mailbox: tuple[Mailbox, int]) -> None:
     box, port = mailbox
     answer = await send(f"mailto://127.0.0.1:{port}/?from=zkdash@example.com&to=ops@example.com&format=text")

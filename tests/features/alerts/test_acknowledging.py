@@ -9,11 +9,12 @@ import pytest
 
 from tests.support.services.past import rule
 from tests.support.website.html import Page
+from tests.support.website.share_links import share
 from tests.support.website.site import running_site
 from tests.support.website.trouble import report_rule
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Severity
+from zkdash.common.events import Cause, Severity
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.store.incidents import find_open
 
@@ -172,3 +173,54 @@ async def test_acknowledged_row_of_a_znode_rule_does_not_name_a_silenced_znode(s
 
     text = Page(await site.text("/alerts")).text
     assert text.index("/services/old") < text.index("1 related alert")
+
+
+NOTES = ("🧑‍💻 on it", "نمی‌دانم")
+
+
+async def post(site, action, **fields):
+    response = await site.client.post(f"/alerts/incidents/1/{action}", data=fields, headers=OURS)
+    await site.settled()
+    return response.status, await response.text()
+
+
+@pytest.mark.parametrize("name", ["server-down", "sync-timeout"], ids=["alert", "outage"])
+async def test_every_acknowledgement_and_its_note_stay(site, name):
+    await report_rule(site, "a", name)
+    for by, note in (("ada", NOTES[0]), ("ada", NOTES[0]), ("bob", NOTES[1])):
+        await post(site, "acknowledge", by=by, note=note)
+    for _ in range(2):
+        await post(site, "unacknowledge", by="eve")
+    await report_rule(site, "a", name, Cause.RESOLVED)
+    for _ in range(2):
+        assert (await post(site, "acknowledge", by="joe", note="too late"))[0] == 200
+
+    text = Page(await site.text("/alerts/incidents/1")).line
+    entries = f"Acknowledged by ada {NOTES[0]}", f"Acknowledged by bob {NOTES[1]}", "removed by eve", "by joe too late"
+    assert [text.count(entry) for entry in entries] == [1, 1, 1, 1]
+
+
+async def test_note_stays_when_its_alert_gets_worse_and_only_for_those_who_may_read_it(site):
+    await report(site, rule("a", "server-down"))
+    await post(site, "acknowledge", by="ada", note="zq-note")
+    await report(site, rule("a", "server-down", severity=Severity.CRITICAL))
+    assert "zq-note" in await site.text("/alerts/incidents/1")
+
+    shared = await site.text(await share(site, "/alerts/incidents/1"))
+    assert ("Acknowledged by" in shared, "zq-note" in shared) == (True, False)
+
+
+async def test_refused_acknowledgement_keeps_its_name_and_note(site):
+    await report(site, rule("a", "server-down"))
+    status, html = await post(site, "acknowledge", by="ada", note="a\u202eb")
+    values = {tag.get("name"): tag.get("value") for _, tag in Page(html).tags}
+    assert (status, values["by"], values["note"]) == (400, "ada", "a\u202eb")
+
+
+@pytest.mark.parametrize(("site_header", "is_kept"), [("same-origin", True), ("cross-site", False)])
+@pytest.mark.parametrize("path", ["/alerts/incidents/9/acknowledge", "/timeline/outages/9/notes", "/shares/9/edit"])
+async def test_error_page_has_what_was_written_unless_another_site_sent_it(site, path, site_header, is_kept):
+    fields = {"note": "<b>zq-note", "password": "zq-secret"}
+    response = await site.client.post(path, data=fields, headers={"Sec-Fetch-Site": site_header})
+    html = await response.text()
+    assert (response.status >= 400, "&lt;b&gt;zq-note" in html, "zq-secret" in html) == (True, is_kept, False)

@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
+from tests.support.website.site import running_site
 from zkdash.web.core import forms
 from zkdash.web.core.forms import MAX_BODY_BYTES, InvalidFields, read_form, read_json, read_text_field
 
@@ -68,8 +69,8 @@ async def test_json_body_is_optional(client: TestClient[Any, Any]) -> None:
         ("/json", b'{"role": 1}', JSON, 400, "Unknown field “role”. Allowed: by, note."),
         ("/json", b"by=a", FORM, 415, "Send JSON with Content-Type: application/json."),
         ("/json", b'{"by": "a"}', {"Content-Type": "text/plain"}, 415, "Send JSON"),
-        ("/form", b"by=" + b"a" * MAX_BODY_BYTES, FORM, 413, "Maximum request body size"),
-        ("/json", b'{"by": "' + b"a" * MAX_BODY_BYTES + b'"}', JSON, 413, "Maximum request body size"),
+        ("/form", b"by=" + b"a" * MAX_BODY_BYTES, FORM, 413, "more than 64 KiB"),
+        ("/json", b'{"by": "' + b"a" * MAX_BODY_BYTES + b'"}', JSON, 413, "more than 64 KiB"),
     ],
 )
 async def test_invalid_bodies_are_rejected(
@@ -87,8 +88,9 @@ async def test_invalid_bodies_are_rejected(
         ("  two\r\nlines ", "two lines", ""),
         (7, "", "note must be text."),
         ("x" * 11, "", "note has 11 characters, but at most 10 are allowed."),
-        ("a\0b", "", "note contains unprintable characters."),
-        ("a\u202eb", "", "note contains unprintable characters."),
+        ("a\0b", "", "note contains unprintable characters, such as U+0000."),
+        ("a\u202eb", "", "note contains unprintable characters, such as U+202E."),
+        ("ad\u200dmin", "", "note contains unprintable characters, such as U+200D."),
     ],
 )
 def test_text_field_accepts_one_printable_line(value: object, text: str, wrong: str) -> None:
@@ -106,3 +108,24 @@ def test_invalid_fields_are_reported_together() -> None:
 def test_message_after_an_acknowledgement_fits_into_a_cookie() -> None:
     assert forms.to_acknowledged_flash(["a", "b"]) == "acknowledged~a~b"
     assert len(forms.to_acknowledged_flash([f"cluster-{number}" for number in range(1000)])) < 1000
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("path", "field", "others"),
+    [
+        *(("/alerts/silences", field, {"lasts": "1h"}) for field in ("clusters", "rules", "subjects", "reason")),
+        *(
+            ("/shares", field, {"kind": "team", "choose": "pattern", "znodes": "1"})
+            for field in ("name", "pattern", "paths")
+        ),
+        ("/shares", "title", {"of": "/", "kind": "live"}),
+        ("/views", "name", {"of": "/"}),
+    ],
+)
+async def test_text_beyond_its_limit_is_refused_and_stays_in_its_form(tmp_path, path, field, others):
+    typed = "/zq" + "x" * 5000
+    async with running_site(tmp_path, "a") as site:
+        response = await site.client.post(path, data=others | {field: typed}, headers={"Sec-Fetch-Site": "same-origin"})
+        html = await response.text()
+    assert (response.status, typed in html, "at most" in html, 'id="failure"' in html) == (400, True, True, False)

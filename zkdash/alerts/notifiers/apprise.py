@@ -116,7 +116,7 @@ class AppriseSettings(AttemptSettings):
 
         robot = robots.find_robot(self.url)
         url = robots.to_apprise_url(robot, self.url) if robot else self.url  # its refusals use words of its URL
-        parts = re.split(r"[:/?&=@,;]+", url.partition(":")[2])
+        parts = re.split(r"(?:[?&][a-z_]{1,20}=|[:/?&=@,;])+", url.partition(":")[2])  # an option's name is no secret
         if self.robot_secret:
             parts.append(self.robot_secret.decode())
         _scheme, _, after_scheme = self.url.partition("://")
@@ -172,7 +172,7 @@ class AppriseSettings(AttemptSettings):
         data = message["data"]
         secrets = self.secrets()
         title = " ".join([*data.get("mentions", ()), data["title"]])
-        request = bounded(secrets.hide(f"{self.shown()}: {title}\n\n{data['text']}"))
+        request = bounded(f"{self.shown()}: {title}\n\n{data['text']}")  # zkdash's own words, without the URL's
 
         try:
             async with asyncio.timeout(self.timeout_s):

@@ -95,8 +95,13 @@ async def acknowledge(request: web.Request) -> web.Response:
         incident = await find_incident(request)
         if incident.is_open:
             raise
-        errors = {"note": "This alert has already resolved."}
-        return await _render_page(request, incident, errors=errors, status=409)
+        if not note:
+            return await _render_page(
+                request, incident, errors={"note": "This alert has already resolved."}, status=409
+            )
+        await request.app[ZKDASH].alerts.actions.add_late_note(incident.id, by, note)
+        await audit_incident(request, "note-add", incident, by)
+        return forms.remember_name(forms.redirect(url_for_incident(incident.id), "noted-late"), by)
     await audit_incident(request, "incident-acknowledge", incident, by)
 
     return_url = find_form_page_url(request, form, url_for_incident(incident.id))

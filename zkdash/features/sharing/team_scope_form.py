@@ -10,6 +10,7 @@ from zkdash.access.sharing import TeamScope
 from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import ClusterIdentity
+from zkdash.config.saving import MAX_VALUE_LENGTH
 from zkdash.web.core.selectors import check_tags_for_access, read_selector_field
 from zkdash.zookeeper import InvalidPath, paths
 
@@ -76,6 +77,8 @@ def _parse_paths(text: str, problems: dict[str, str]) -> tuple[str, ...]:
         problems["paths"] = "Enter a path, such as /kafka, or / for all znodes."
     elif len(lines) > MAX_PATHS:
         problems["paths"] = f"Enter at most {MAX_PATHS} paths."
+    elif len(text) > MAX_VALUE_LENGTH:
+        problems["paths"] = f"Enter at most {MAX_VALUE_LENGTH:,} characters."
     elif any(not line.startswith("/") or SEVERAL_PATHS.search(line) for line in lines):
         problems["paths"] = "Enter one path per line, starting with /."
     elif any(line.endswith("*") for line in lines):

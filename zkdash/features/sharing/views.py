@@ -86,7 +86,7 @@ async def change_view(request: web.Request) -> web.Response:
     problems: dict[str, str] = {}
     name = _read_name(form, problems)
     if problems:
-        return await _render_list(unread_request, form=EMPTY_FORM, problems=problems)
+        return await _render_list(unread_request, form=EMPTY_FORM | {"name": form["name"]}, problems=problems)
 
     await _get_saved_views(request).change(view.id, name, pinned=form["pinned"] == "yes")
     await write_audit_entry(request, "view-save", name, of=view.address[:MAX_AUDIT_TEXT_LENGTH])

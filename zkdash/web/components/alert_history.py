@@ -160,21 +160,21 @@ def _list_silence_entries(records: NotificationRecords, about: Incident | None) 
     return list(entry_by_silence.values())
 
 
+_WORDS_BY_RESPONSE = {"acknowledged": "Acknowledged", "unacknowledged": "Acknowledgement removed", "noted": "Note"}
+
+
 def list_acknowledgements(incidents: Iterable[Incident]) -> list[Entry]:
-    """Return an entry for each acknowledgement, which may cover several of the incidents."""
-    incident_by_acknowledgement = {
-        (incident.acknowledged_at, incident.acknowledged_by, incident.acknowledged_note): incident
-        for incident in incidents
-        if incident.is_acknowledged
-    }
+    """Return an entry for each response of a person, which may cover several of the incidents."""
+    incident_by_response = {response: incident for incident in incidents for response in incident.responses}
     return [
         Entry(
-            at=at,
+            at=response.at,
             kind=EntryKind.NOTES,
-            icon="check",
-            text=f"Acknowledged by {person}",
-            detail=note,
+            icon="check" if response.kind == "acknowledged" else "file-text",
+            text=f"{_WORDS_BY_RESPONSE[response.kind]} by {response.by}",
+            detail=response.note,
             source_url=url_for_incident(incident.id),
         )
-        for (at, person, note), incident in incident_by_acknowledgement.items()
+        for response, incident in incident_by_response.items()
+        if response.note or response.kind != "noted"  # the reader may not read it
     ]

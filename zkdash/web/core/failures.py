@@ -36,6 +36,7 @@ from zkdash.web.core.permissions import (
     get_policy,
     get_route,
     is_for_outsiders,
+    url_for_sign_in,
 )
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.team_view import current_team_view
@@ -102,6 +103,11 @@ class Failure:
     """The shape and colour of the cluster's status."""
     help_path: str = ""
     """The manual's section about it."""
+    written: tuple[str, ...] = ()
+    """What was written into the refused form."""
+
+
+SIGNED_OUT = Failure(401, "You've been signed out", "Nothing was saved. Copy your text, and sign in again.")
 
 
 def to_failure(error: Exception, request: web.Request) -> Failure:
@@ -280,7 +286,7 @@ def _render_error(request: web.Request, failure: Failure) -> web.Response:
         status=failure.status,
         failure=failure,
         live_page="",
-        ways_back=_list_links_back(request),
+        ways_back=[("Sign in", url_for_sign_in())] if failure.title == SIGNED_OUT.title else _list_links_back(request),
         current=name if cluster is not None else "",
         cluster=cluster,
         awaited=cluster if waits_for_cluster else None,

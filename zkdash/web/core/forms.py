@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
-from urllib.parse import parse_qs, quote, unquote, urlsplit
+from urllib.parse import parse_qs, parse_qsl, quote, unquote, urlsplit
 
 import orjson
 from aiohttp import web
 
 from zkdash.access.permissions import Person
+from zkdash.common.invisible import find_unprintable
 from zkdash.common.words import capitalise
 from zkdash.web.core.permissions import require_person, safe_return_url
-from zkdash.web.core.rendering import FLASH_COOKIE, FLASH_TTL_S
+from zkdash.web.core.rendering import FLASH_COOKIE, FLASH_TTL_S, SENT_FORM
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.words import ANONYMOUS_ACTOR
 
@@ -25,6 +26,8 @@ NAME_COOKIE = "zkdash-by"
 NAME_COOKIE_TTL_S = 365 * 86_400
 MAX_ACTOR_NAME_LENGTH = 80
 MAX_NOTE_LENGTH = 500
+WRITTEN_FIELDS = ("note", "text", "reason", "public_message", "title", "name", "label", "contact")
+"""The fields for people's own words. None is a secret."""
 MAX_UNDO_CLUSTERS = 50
 """The maximum number of clusters in the cookie that offers to undo an acknowledgement."""
 SCRIPT_ACTOR = "a script"
@@ -49,8 +52,10 @@ def as_conflict(error: LookupError) -> Exception:
     return web.HTTPConflict(text=f"{capitalise(str(error))}.")
 
 
-async def read_form(request: web.Request, allowed: Collection[str], max_fields: int = MAX_FIELDS) -> dict[str, str]:
-    """Return the fields of a form, stripped; "" for missing ones.
+async def read_form(
+    request: web.Request, allowed: Collection[str], max_fields: int = MAX_FIELDS, *, unstripped: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the fields of a form, stripped; "" for missing ones. If it's refused, its page has them as `sent_form`.
 
     Multiple values of a field (checkboxes) are joined by commas. Raises 400, 413 and 415.
     """
@@ -66,7 +71,20 @@ async def read_form(request: web.Request, allowed: Collection[str], max_fields: 
         raise web.HTTPBadRequest(text=f"The form has more than {max_fields} fields.") from None
 
     _refuse_unknown_fields(fields, allowed)
-    return {name: ",".join(text.strip() for text in fields.get(name, [])) for name in allowed}
+    form = {name: ",".join(map(str if name in unstripped else str.strip, fields.get(name, []))) for name in allowed}
+    request[SENT_FORM] = form
+    return form
+
+
+async def read_written_texts(request: web.Request) -> list[str]:
+    """Return what somebody has written into a form, also if it was refused before a handler read it."""
+    if request.method != "POST" or request.content_type != "application/x-www-form-urlencoded":
+        return []
+    try:
+        body = await _read_body(request)
+    except web.HTTPException:
+        return []
+    return [text for name, text in parse_qsl(body.decode(errors="replace")) if name in WRITTEN_FIELDS and text.strip()]
 
 
 async def read_json(request: web.Request, allowed: Collection[str]) -> dict[str, Any]:
@@ -105,8 +123,8 @@ def read_text_field(body: Mapping[str, Any], field: str, longest: int, errors: d
     text = " ".join(value.split())
     if len(text) > longest:
         errors[field] = f"{field} has {len(text)} characters, but at most {longest} are allowed."
-    elif not text.isprintable():
-        errors[field] = f"{field} contains unprintable characters."
+    elif character := find_unprintable(text):
+        errors[field] = f"{field} contains unprintable characters, such as {character}."
     else:
         return text
     return ""
@@ -120,6 +138,9 @@ async def _read_body(request: web.Request) -> bytes:
             return await request.read()
     except TimeoutError:
         raise web.HTTPRequestTimeout(text=f"The body did not arrive within {BODY_TIMEOUT_S:.0f} s.") from None
+    except web.HTTPRequestEntityTooLarge:
+        advice = f"This request has more than {MAX_BODY_BYTES // 1024} KiB. Go back, and shorten the longest field."
+        raise web.HTTPRequestEntityTooLarge(MAX_BODY_BYTES, MAX_BODY_BYTES + 1, text=advice) from None
     except web.RequestPayloadError:
         raise web.HTTPBadRequest(text="The body can't be read.") from None
 
@@ -141,7 +162,7 @@ def read_remembered_name(request: web.Request) -> str:
         name = unquote(request.cookies.get(NAME_COOKIE, ""), errors="strict")
     except UnicodeDecodeError:
         return ""
-    return name if len(name) <= MAX_ACTOR_NAME_LENGTH and name.isprintable() else ""
+    return name if len(name) <= MAX_ACTOR_NAME_LENGTH and not find_unprintable(name) else ""
 
 
 def determine_actor(request: web.Request, person: Person, body: Mapping[str, Any], errors: dict[str, str]) -> str:

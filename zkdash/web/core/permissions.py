@@ -159,6 +159,10 @@ def cluster_not_found(name: str) -> web.HTTPNotFound:
     return web.HTTPNotFound(text=f"Cluster “{name}” not found.")
 
 
+class SignInRequired(web.HTTPSeeOther):
+    """A redirect to the sign-in page."""
+
+
 def sign_in_required(request: web.Request) -> web.HTTPException:
     """Return a redirect to the sign-in page, or a 401 for htmx and programs."""
     headers = {"WWW-Authenticate": 'Bearer realm="zkdash"'}
@@ -172,7 +176,7 @@ def sign_in_required(request: web.Request) -> web.HTTPException:
         return web.HTTPUnauthorized(text=SIGN_IN_MESSAGE, headers=headers)
     if path_without_base(request).startswith(PATHS_FOR_PROGRAMS):
         return web.HTTPUnauthorized(text=NEEDS_TOKEN, headers=headers)
-    return web.HTTPSeeOther(url_for_sign_in(request.path_qs if request.method in ("GET", "HEAD") else ""))
+    return SignInRequired(url_for_sign_in(request.path_qs if request.method in ("GET", "HEAD") else ""))
 
 
 def url_for_sign_in(after: str = "") -> str:

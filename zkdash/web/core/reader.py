@@ -126,7 +126,7 @@ class Reader:
         """Return an incident of a visible cluster without what they may not see."""
         if self._is_about_other_team(incident):
             incident = replace(incident, subject="", reason=_describe_without_names(incident), reason_phrases="")
-            return replace(incident, resolved_why="", resolved_why_phrases="", acknowledged_note="")
+            return replace(incident, resolved_why="", resolved_why_phrases="").keep_notes(lambda _: False)
 
         resolved_why = incident.resolved_why
         if incident.resolved_why_phrases:
@@ -134,18 +134,13 @@ class Reader:
         elif self._find_replacement_if_hidden(incident) is not None:
             resolved_why = ""
 
-        note = incident.acknowledged_note
-        if note and not self.may_read_note(incident, note):
-            note = ""
-
         return replace(
-            incident,
+            incident.keep_notes(lambda note: self.may_read_note(incident, note)),
             subject=self._redact_subject(incident),
             reason=self._redact_reason(incident),
             reason_phrases=self._redact_phrases(incident.reason_phrases),
             resolved_why=resolved_why,
             resolved_why_phrases="",
-            acknowledged_note=note,
         )
 
     def redact_outage(self, outage: Outage) -> Outage:

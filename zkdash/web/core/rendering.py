@@ -24,7 +24,7 @@ import zkdash
 from zkdash.common.clock import format_duration, format_iso_time, now_ms
 from zkdash.common.events import CAUSE_WORDS, explain
 from zkdash.common.installation import Installation
-from zkdash.common.invisible import escape_invisible
+from zkdash.common.invisible import escape_in_prose, escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
@@ -58,6 +58,7 @@ from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.holders import ServersReport
 from zkdash.znodes.huge_lists import estimate_heap_mb
 from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.usage import is_near_max_buffer
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.admin.whitelist import KEEP_EXISTING_WORDS
 
@@ -72,6 +73,7 @@ RECENT_COOKIE = "zkdash-recent"
 MAX_PINNED_CLUSTERS = 20
 MAX_RECENT_CLUSTERS = 5
 PACKAGE = Path(zkdash.__file__).parent
+SENT_FORM: web.RequestKey[Mapping[str, str]] = web.RequestKey("sent_form")
 FLASH_COOKIE = "zkdash-done"
 FLASH_TTL_S = 60
 
@@ -165,6 +167,7 @@ def _add_filters(env: jinja2.Environment) -> None:
         utc=formatting.format_utc,
         iso=format_iso_time,
         visible=escape_invisible,
+        prose=escape_in_prose,
         with_ids=add_server_ids,
         last_name=paths.last_name,
         plain_duration=format_duration,
@@ -179,6 +182,7 @@ def _add_globals(env: jinja2.Environment) -> None:
     env.globals.update(
         asset=lambda name: get_assets().url(name),
         icon=icon,
+        is_near_max_buffer=is_near_max_buffer,
         time=formatting.render_time,
         count=lambda *number_and_noun: formatting.mark_numbers(count(*number_and_noun)),
         explain=lambda cause, reason: formatting.render_sentence(formatting.mark_times(explain(cause, reason))),
@@ -321,6 +325,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
 
     return {
         "layout": _choose_layout(request),
+        "sent_form": request.get(SENT_FORM, {}),
         "signed_in": person if person is not None and person.via != "none" and not is_in_team_view else None,
         "other_places": menus.list_other_pages(person),
         "status_places": menus.list_status_pages(person, config.sharing.statuses, config.clusters),
@@ -374,8 +379,8 @@ def _format_setup_command(config: Config) -> str:
 def render(request: web.Request, template: str, *, status: int = 200, **context: Any) -> web.Response:
     """Respond with a template: a page, only its `main` block for htmx, or a partial (`_name.html`) as it is.
 
-    Every template can use `board.frame(viewer)`, `now` (UTC ms) and `done` (the message about the last action)
-    besides `context`.
+    Every template can use `board.frame(viewer)`, `now` (UTC ms), `done` (the message about the last action) and
+    `sent_form` (the fields of the form that it responds to) besides `context`.
     """
     is_whole_page = not is_partial(request)
     html = render_page(request, template, **context, done=read_flash_message(request) if is_whole_page else "")

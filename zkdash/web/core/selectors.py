@@ -9,12 +9,17 @@ from aiohttp import web
 from zkdash.common.globs import unmatched
 from zkdash.common.selectors import ClusterSelector, get_selector, is_plain_name, parse_selector
 from zkdash.common.tags import ClusterIdentity
+from zkdash.common.words import describe_excess
+from zkdash.config.saving import MAX_VALUE_LENGTH
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import VisibleClusters, visible_to
 
 
 def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tuple[str, ...]:
     """Return the items of a selector. If it's invalid, add the error to `problems`, and return none."""
+    if len(text) > MAX_VALUE_LENGTH:
+        problems[field] = f"Invalid selector: {describe_excess(len(text), MAX_VALUE_LENGTH)}."
+        return ()
     try:
         items = parse_selector(text)
     except ValueError as error:

@@ -168,6 +168,11 @@ class VisibleEvents:
             return None if self._sees_every_cluster else self._clusters.names()
         return [name for name in requested if self._clusters.sees(name)]
 
+    def list_removed_clusters(self, since: int, until: int) -> list[str]:
+        """Like `ClusterLog.list_removed`."""
+        removed = self._unfiltered.cluster_log.list_removed(since, until)
+        return [name for name in removed if self._clusters.sees(name) and self._clusters.get(name) is None]
+
     def find_arrival(self, cluster: str) -> int:
         """Like `ClusterLog.find_arrival`."""
         return self._unfiltered.cluster_log.find_arrival(cluster) if self._clusters.sees(cluster) else 0

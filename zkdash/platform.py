@@ -62,7 +62,7 @@ from zkdash.status.service import StatusService
 from zkdash.store import Store, access, applications, events, incidents, outages, server_history
 from zkdash.store.backup import database_file
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.lock import lock_database
+from zkdash.store.lock import lock_database, note_listen_argument
 from zkdash.store.queries import find_row
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row, to_row
@@ -289,10 +289,12 @@ class Platform:
 
     async def _lock_database(self) -> None:
         """A second zkdash would close the first one's alerts, or record and send everything again."""
-        lock = lock_database(database_file(self.config.store.url), wait_s=PREDECESSOR_TIMEOUT_S)
+        database = database_file(self.config.store.url)
+        lock = lock_database(database, wait_s=PREDECESSOR_TIMEOUT_S)
         held = ExitStack()
         await asyncio.to_thread(held.enter_context, lock)
         self._running_services.on_stop(lambda: asyncio.to_thread(held.close))
+        await asyncio.to_thread(note_listen_argument, database, self.config.listen_argument)
 
     def _remove_drafts(self) -> None:
         files = find_setup_files(self.config.store.url, {})
@@ -310,6 +312,7 @@ class Platform:
             restarts = await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
             servers = await self.server_states.find_servers_that_served()
             ongoing = await self.outages.find_ongoing()
+            self.status.earlier_failures = await self.server_states.find_failures(servers)
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
         current_name = self.renames.get_current_name

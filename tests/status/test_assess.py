@@ -18,6 +18,7 @@ from zkdash.apps.model import Problem, Rule
 from zkdash.common.events import Cause, Severity, State
 from zkdash.common.sentences import Sentence
 from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.server_states import EarlierFailure
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
@@ -194,6 +195,7 @@ def test_serving_cluster_shows_the_alert_that_explains_its_level(alerts: list[In
     assert assess_cluster(given(alerts=alerts), NOW).alert_id == shown
 
 
+ZK3_DOWN = EarlierFailure(frozenset({"zk3"}), 70)
 STARTS = {
     "suspended, then lost": ([given(SUSPENDED), given(replace(LOST, since=180))], SESSION_SINCE),
     "lost again": ([given(LOST), given(), given(replace(LOST, since=180))], 180),
@@ -204,6 +206,18 @@ STARTS = {
     "the database has gone away": ([given(LOST, ongoing_outages=[RECORD]), given(LOST)], RECORD.started_at),
     "record of another cause": ([given(alerts=[DATA_LOST], ongoing_outages=[RECORD])], ALERT_OPENED_AT),
     "at risk before a restart": ([given(health="at-risk", alerts=[alert("server-down")])], ALERT_OPENED_AT),
+    "at risk before a restart, and no alert yet": (
+        [given(health="at-risk", down=("zk3",), earlier_failure=ZK3_DOWN)],
+        70,
+    ),
+    "at risk since an outage, and then a restart": (
+        [given(health="at-risk", down=("zk3",), alerts=[alert("server-down")], earlier_failure=ZK3_DOWN)],
+        70,
+    ),
+    "another server was down before a restart": (
+        [given(health="at-risk", down=("zk2",), earlier_failure=ZK3_DOWN)],
+        NOW,
+    ),
     "at risk after an outage": ([given(LOST), given(health="at-risk", alerts=[alert("server-down")])], NOW + 1),
     "at risk during a maintenance": (
         [given(health="at-risk", maintenance=[PLANNED]), given(health="at-risk", alerts=[alert("server-down")])],

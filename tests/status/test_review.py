@@ -10,6 +10,7 @@ import pytest
 from tests.support.builders.observations import connected, lost, suspended
 from tests.support.services.past import event
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
+from zkdash.apps.application import ClusterApplications
 from zkdash.rules.rule import Impact
 from zkdash.status import review
 from zkdash.status.evidence import Evidence
@@ -64,6 +65,7 @@ async def test_loss_that_other_zones_did_not_confirm_is_no_outage(monkeypatch, l
     monkeypatch.setattr(review, "measure_unmonitored_ms", AsyncMock(return_value=0))
     sources = AsyncMock(config=SimpleNamespace(alerting=SimpleNamespace(lost_from=lost_from)))
     sources.store.read.return_value = []
+    sources.apps.latest = lambda _cluster: ClusterApplications()
     during_outage = IncidentFilter(("a",), rules=CLUSTER_IS_GONE, since=STARTED_AT, until=ENDED_AT + 1)
     sources.alerts.incidents.side_effect = lambda wanted, *_, **__: alerts if wanted == during_outage else []
     sources.blind_periods.find_start.side_effect = lambda at: at

@@ -30,6 +30,17 @@ def to_incident_subject(application: Application, *, with_path: bool = True) -> 
     return fit_key(f"{application.type.name} {application.root}") if with_path else application.type.name
 
 
+def list_running_since(applications: ClusterApplications, at: int) -> str:
+    """Return the subjects of those that run, or have only died since a time (UTC ms), with a line for each."""
+
+    def has_run(status: ApplicationStatus) -> bool:
+        standing = status.standing
+        has_died_since = standing is not None and standing.was_alive and (standing.dead_since or 0) >= at
+        return has_died_since or (status.model is not None and status.is_monitored)
+
+    return "\n".join(to_incident_subject(status.application) for status in filter(has_run, applications.statuses))
+
+
 def list_incident_subjects(application: Application, aliases: PathAliases) -> tuple[str, ...]:
     """Return all subjects that an application's incidents may have."""
     subject = to_incident_subject(application)

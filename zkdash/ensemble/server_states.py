@@ -6,7 +6,7 @@ import enum
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _MAX_BACKDATING_MS = 1_500
 """A recovery is dated halfway between two probes. If probes are rare, that would only be a guess."""
+_MAX_SHUTDOWN_MS = 10_000
 _SLOW_ROUND_MS = range(2_500, 5_500)
 """Frozen servers delay the next round. Then the silence of another one is dated halfway between two probes, too."""
 
@@ -128,6 +129,37 @@ class ServerStateChange:
     @property
     def is_tls_failure(self) -> bool:
         return self.why.startswith((TLS_FAILURE_PREFIX, EXPECTS_TLS, EXPECTS_NO_TLS))
+
+
+class EarlierFailure(NamedTuple):
+    """The servers that were failing when zkdash last looked, and since when (UTC ms) it had been these."""
+
+    servers: frozenset[str]
+    since: int
+
+
+def find_last_failure(changes: Iterable[ServerStateChange]) -> EarlierFailure:
+    """Return what the changes, which are sorted by time, end in."""
+    failure = EarlierFailure(frozenset(), 0)
+    for change in changes:
+        if change.now.fails != (change.server in failure.servers):
+            failure = EarlierFailure(failure.servers ^ {change.server}, change.began_at)
+    return failure
+
+
+def merge_stops(changes: Iterable[ServerStateChange]) -> list[ServerStateChange]:
+    """Return one change for a server that closed connections and then refused them, as it does while it shuts down."""
+    merged: list[ServerStateChange] = []
+    closing_index_by_server: dict[str, int] = {}
+    for change in changes:
+        index = closing_index_by_server.pop(change.server, None)
+        if index is not None and change.now is ServerState.DOWN and change.at - merged[index].at <= _MAX_SHUTDOWN_MS:
+            merged[index] = replace(merged[index], now=change.now, why=change.why)
+            continue
+        if change.now is ServerState.CLOSING:
+            closing_index_by_server[change.server] = len(merged)
+        merged.append(change)
+    return merged
 
 
 def to_server_status(sample: Sample) -> ServerStatus:

@@ -16,7 +16,14 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.common.storable import to_storable_text
 from zkdash.ensemble.failures import summarize_votes
 from zkdash.ensemble.samples import Sample
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
+from zkdash.ensemble.server_states import (
+    EarlierFailure,
+    ServerState,
+    ServerStateChange,
+    ServerStatus,
+    advance_server_status,
+    find_last_failure,
+)
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.ensemble.verdict import Health
@@ -126,6 +133,12 @@ class ServerStateLog(Service):
         for row in await self._store.read(server_history.find_restarts_since, since):
             restarts.setdefault(row["cluster"], {})[row["server"]] = row["at"]
         return restarts
+
+    async def find_failures(self, clusters: Collection[str]) -> dict[str, EarlierFailure]:
+        """Return those of the clusters whose log ends with failing servers."""
+        rows = await self._store.read(server_history.find_last_state_changes, clusters)
+        failing = {row["cluster"] for row in rows if ServerState(row["now"]).fails}
+        return {name: find_last_failure((await self.newest_between(name, 0, self._now())).changes) for name in failing}
 
     async def find_servers_that_served(self) -> dict[str, set[str]]:
         """Return the servers of each cluster that zkdash has ever seen serving."""

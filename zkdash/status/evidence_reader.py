@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from zkdash.alerts.service import AlertService
+from zkdash.apps.service import ApplicationService
 from zkdash.common.events import Cause, EventKind, State
 from zkdash.config import Config
 from zkdash.ensemble.service import EnsembleService
@@ -39,6 +40,7 @@ class Sources(Protocol):
     store: Store
     events: EventService
     alerts: AlertService
+    apps: ApplicationService
     ensemble: EnsembleService
     server_states: ServerStateLog
     history: HistoryService

@@ -30,7 +30,8 @@ UNREACHABLE = "unreachable"
 class Outage:
     """A period in which a cluster didn't work for its clients, or only seemed not to: see `kind`.
 
-    Except for `subject`, it names no other cluster, no znode and no client: all who see the cluster may read it.
+    Except for `subject` and `applications`, it names no other cluster, no znode and no client: all who see the
+    cluster may read it.
     """
 
     id: int
@@ -67,6 +68,8 @@ class Outage:
     unmonitored_ms: int = 0
     """How much of it zkdash was stopped or offline. The uptime counts that as neither up nor down."""
     mark: OutageMark = OutageMark.NONE
+    applications: str | None = None
+    """Those that ran when it began, a line for each, like `subject`. None if that wasn't recorded."""
 
     @property
     def cause_name(self) -> str:

@@ -9,7 +9,7 @@ from itertools import groupby
 from zkdash.common.events import State
 from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage
-from zkdash.ensemble.server_states import QuorumFinding, ServerState, ServerStateChange, find_states_at
+from zkdash.ensemble.server_states import QuorumFinding, ServerState, ServerStateChange, find_states_at, merge_stops
 from zkdash.ensemble.votes import Tally, compute_majority
 from zkdash.status.evidence import FAILURE_DETECTION_MS, MEMBER_STATES, Evidence, ServerDuringOutage
 
@@ -143,7 +143,7 @@ def name_outage(evidence: Evidence, snapshots: Sequence[Snapshot]) -> ProvenOuta
 def list_failures(changes: Sequence[ServerStateChange], servers: Collection[str], at: int) -> list[ServerStateChange]:
     """Return the changes with which those of the servers that are absent at a time became so, in order."""
     failure_by_server: dict[str, ServerStateChange] = {}
-    for change in changes:
+    for change in merge_stops(changes):
         if change.at > at or change.server not in servers:
             continue
         if change.now in ABSENT_STATES:

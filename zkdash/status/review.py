@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
+from zkdash.apps.rules import list_running_since
 from zkdash.common.events import Cause
 from zkdash.common.spans import MINUTE_MS
 from zkdash.rules.rule import CauseGroup, Impact
@@ -60,7 +61,16 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Re
     if not outage.is_disconnect:
         outage = await _keep_clear_of_previous(sources, outage, tracked.outage)
         outage = replace(outage, unmonitored_ms=await measure_unmonitored_ms(sources, outage, now))
+        outage = _note_applications(sources, outage, now)
     return Review(outage, began_earlier)
+
+
+def _note_applications(sources: Sources, outage: Outage, now: int) -> Outage:
+    """Note them once, while the outage is recent: later, they may be gone, and others may have come."""
+    if outage.applications is not None or now - outage.end_as_of(now) > SETTLING_TIME_MS:
+        return outage
+    known = sources.apps.latest(outage.cluster)
+    return outage if known.at is None else replace(outage, applications=list_running_since(known, outage.started_at))
 
 
 async def _keep_clear_of_previous(sources: Sources, outage: Outage, unreviewed: Outage) -> Outage:

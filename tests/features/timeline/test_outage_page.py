@@ -11,9 +11,11 @@ from unittest import mock
 
 import pytest
 
+from tests.support.builders.models import statuses_of
 from tests.support.builders.past_outage import record_past_outage
 from tests.support.fakes.webhook import Receiver, receiver
 from tests.support.network.http import OUR_FORM
+from tests.support.servers.replay import tree
 from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
@@ -22,6 +24,7 @@ from tests.support.website.share_links import date_back_links
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.incidents import Incident
+from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
@@ -357,3 +360,32 @@ async def test_message_about_a_dead_server_does_not_count_for_the_silenced_outag
         await wait_for_text(site, "/clusters/a", ">Notifications</dt>")
         report = await wait_for_text(site, OUTAGE, "Notified oncall")  # its chronology has the earlier message
         assert "First notification" not in report
+
+
+async def test_report_keeps_the_applications_that_ran_and_gains_no_later_ones(site, monkeypatch):
+    async def find(name):
+        applications = ClusterApplications(tuple(await statuses_of(tree(name), name)), at=now_ms())
+        monkeypatch.setattr(site.platform.apps, "latest", lambda _: applications)
+
+    await find("kafka")
+    await lose(site)
+    site["a"].connect(2)
+    await site.settled()
+    await find("solr")
+
+    for url in (OUTAGE, f"{OUTAGE}/story.md"):
+        assert "Applications: Kafka." in Page(await site.text(url)).line
+
+
+async def test_removed_cluster_keeps_its_lane_and_outages_for_those_who_may_see_it(site):
+    await lose(site)
+    site.remove("a")
+    await site.settled()
+
+    timeline = await site.text("/timeline")
+    assert ('id="lanes-row-a"' in timeline, "No outages" in timeline) == (True, False)
+    assert 'id="uptime-a"' in await site.text("/timeline/uptime")
+    assert 'id="lanes-row-a"' not in await site.text("/timeline?from=2020-01-01T00:00Z&to=2020-01-02T00:00Z")
+    site.platform.access = Door(site.platform.access)
+    site.platform.access.person = person(Role.VIEWER, ("zqother",))
+    assert 'id="lanes-row-a"' not in await site.text("/timeline")

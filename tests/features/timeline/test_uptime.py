@@ -336,3 +336,12 @@ def test_current_month_is_that_of_the_zone():
     now = at("11-01 00:30")
     assert [parse_month("", zone, now)[0].name for zone in ("Europe/Prague", "UTC")] == ["2024-11", "2024-10"]
     assert parse_month("2024-11", "UTC", now)[1].keys() == {"month"}
+
+
+async def test_outage_that_outlasts_its_maintenance_counts_once_in_the_api_too(site):
+    await watch(site, "a")
+    await record(site, "a", "10-20 03:50", "10-20 04:00", is_planned=True, is_continued=True)
+    await record(site, "a", "10-20 04:00", "10-20 04:10", is_continuation=True)
+
+    _, rows = await read_api(site)
+    assert (rows["a"]["outage_count"], rows["a"]["planned_count"]) == (1, 0)

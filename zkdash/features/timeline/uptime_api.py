@@ -16,7 +16,7 @@ from zkdash.features.timeline.address import TimelineAddress
 from zkdash.features.timeline.months import DEFAULT_ZONE, parse_month
 from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, UptimeReport, read_report
 from zkdash.features.timeline.views import find_matching_clusters
-from zkdash.status.uptime import Uptime
+from zkdash.status.uptime import Period, Uptime
 from zkdash.store.outages import OutageKind
 from zkdash.web.api import Fields, Keywords, Time, get
 from zkdash.web.api.csv_files import to_csv_line
@@ -146,7 +146,8 @@ async def get_monthly_uptime(request: web.Request) -> MonthlyUptime | web.Respon
     if error := parse_page_filter(address.search, visible).error:
         raise web.HTTPBadRequest(text=error)
 
-    clusters = list(filter(is_plain_name, find_matching_clusters(visible, address)))  # see select_names
+    matching = find_matching_clusters(visible, address, Period(month.start, month.end))
+    clusters = list(filter(is_plain_name, matching))  # see select_names
     report = await read_report(visible, clusters, month, now)
     if file_format is UptimeFormat.CSV:
         return await _to_download(report)

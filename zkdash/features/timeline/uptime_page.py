@@ -15,7 +15,7 @@ from zkdash.features.timeline.address import DEFAULT_TIMELINE_RANGE, TimelineAdd
 from zkdash.features.timeline.months import parse_month
 from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, UptimeReport, read_report
 from zkdash.features.timeline.views import find_matching_clusters
-from zkdash.status.outage_counts import drop_planned_parts
+from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.outage_kinds import count_kind, describe_counts
 from zkdash.web.components.page_filter import narrow_by_tag, parse_page_filter
@@ -54,7 +54,8 @@ async def show_uptime(request: web.Request) -> web.Response:
         return with_query(url_for("/timeline/uptime"), parameters | {"q": narrow_by_tag(address.search, key, value)})
 
     visible = visible_to(request)
-    report = None if problems else await read_report(visible, find_matching_clusters(visible, address), month, now)
+    clusters = find_matching_clusters(visible, address, Period(month.start, month.end))
+    report = None if problems else await read_report(visible, clusters, month, now)
     rows = [] if report is None or report.is_past_retention else await _render_rows(visible, report, url_with_tag)
     await give_way()
     return render(
@@ -104,8 +105,7 @@ async def _render_rows(visible: Visible, report: UptimeReport, url_with_tag: Cal
 def _describe_other_records(row: ClusterMonth) -> str:
     """Say what happened that isn't downtime: "1 data loss · 2 planned outages"."""
     other_kinds = [kind for kind in REPORTED_KINDS if kind is not OutageKind.DOWNTIME]
-    records = drop_planned_parts(row.records)
-    phrases = [count_kind(len(records[kind]), kind) for kind in other_kinds if records.get(kind)]
+    phrases = [count_kind(row.count(kind), kind) for kind in other_kinds if row.count(kind)]
     if row.earlier_outage_count:
         phrases.append(f"{count(row.earlier_outage_count, 'outage')} at earlier addresses")
     return " · ".join(phrases)

@@ -44,7 +44,8 @@ class ClusterMonth:
     """The month's outages before the addresses were replaced, which don't count."""
 
     def count(self, kind: OutageKind) -> int:
-        return len(self.records.get(kind, ()))
+        """An outage that outlasted its maintenance isn't also a planned one."""
+        return len(drop_planned_parts(self.records).get(kind, ()))
 
 
 @dataclass(frozen=True, slots=True)

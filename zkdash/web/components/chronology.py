@@ -15,7 +15,13 @@ from zkdash.alerts.incidents import NO_LEADER, STATE_RULES, SUSPENDED, Incident
 from zkdash.apps.changes import FAILURE_RULES
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State, explain
 from zkdash.common.words import as_sentence, capitalise
-from zkdash.ensemble.server_states import STATES_WITHOUT_RESPONSE, ServerState, ServerStateChange, find_resumed_leaders
+from zkdash.ensemble.server_states import (
+    STATES_WITHOUT_RESPONSE,
+    ServerState,
+    ServerStateChange,
+    find_resumed_leaders,
+    merge_stops,
+)
 from zkdash.status.evidence import RESTART_DETECTION_MS
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import date_events, describe_event, is_momentary
@@ -162,7 +168,7 @@ def _find_server_fact(step: _AlertStep, facts: Sequence[tuple[ServerStateChange,
 
 
 def _describe_changes(changes: Sequence[ServerStateChange], since: int) -> list[tuple[ServerStateChange, Entry]]:
-    lasting = _merge_changes(changes, since)
+    lasting = _merge_changes(merge_stops(changes), since)
     still_leads = find_resumed_leaders(lasting)
     previous_leaders = _find_previous_leaders([change for change in lasting if change not in still_leads])
     found_again = _find_recoveries_in_gaps(lasting)
@@ -242,7 +248,8 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None, previo
         words += "" if change.epoch is None else f" (epoch {change.epoch})"
     elif not change.now.serves:
         words = "has a TLS error" if change.is_tls_failure else _FAILURE_WORDS[change.now]
-        if change.why and change.now is not ServerState.NOT_SERVING:  # whose reason says the same again
+        repeats_words = change.now is ServerState.NOT_SERVING or "closing connections" in change.why
+        if change.why and not repeats_words:
             details.append(as_sentence(change.why))
     elif change.kept_serving:
         words = "is reachable again"

@@ -9,7 +9,8 @@ from aiohttp import web
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.rules import to_incident_subject
+from zkdash.apps.application import application_types
+from zkdash.apps.rules import list_running_since, to_incident_subject
 from zkdash.common.events import EventKind, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.features.notes.audiences import ScopedNote, read_outage_notes
@@ -190,23 +191,32 @@ async def _read_clients(visible: Visible, outage: Outage, now: int) -> AffectedC
 def _list_applications(
     visible: Visible, outage: Outage, alerts: Sequence[Incident], related: RelatedOutages | None
 ) -> dict[str, str]:
-    """Return the URLs of the affected applications by title, also those on other paths of the failed ensemble."""
-    clusters = [outage.cluster] if outage.kind in MEASURED_KINDS else []
-    is_about_application = outage.impact is Impact.APP_UNAVAILABLE
-    if clusters and related is not None and not is_about_application:
-        paths = visible.outages.list_paths(outage)
-        clusters += [other.cluster for other in related.simultaneous if other.cluster in paths]
+    """Return the URLs of the affected applications by title, also those on other paths of the failed ensemble.
 
-    failed_subjects = {alert.subject for alert in alerts if alert.rule == outage.rule}
+    One that is gone has no URL.
+    """
+    records = [outage] if outage.kind in MEASURED_KINDS else []
+    is_about_application = outage.impact is Impact.APP_UNAVAILABLE
+    if records and related is not None and not is_about_application:
+        paths = visible.outages.list_paths(outage)
+        records += [other for other in related.simultaneous if other.cluster in paths]
+
+    failed_subjects = sorted({alert.subject for alert in alerts if alert.rule == outage.rule})
     url_by_title: dict[str, str] = {}
-    for cluster in filter(visible.permissions.sees_whole, clusters):
-        for status in visible.unfiltered.apps.latest(cluster).statuses:
-            application = status.application
-            is_affected = (
-                to_incident_subject(application) in failed_subjects if is_about_application else status.is_monitored
-            )
-            if status.model and is_affected:
-                url_by_title.setdefault(application.type.title, build_application_url(cluster, application))
+    for record in records:
+        if not visible.permissions.sees_whole(record.cluster):
+            continue
+        present = visible.unfiltered.apps.latest(record.cluster)
+        present_by_subject = {to_incident_subject(each.application): each.application for each in present.statuses}
+        recorded = (
+            list_running_since(present, record.started_at) if record.applications is None else record.applications
+        )
+        for subject in failed_subjects if is_about_application else recorded.splitlines():
+            application = present_by_subject.get(subject)
+            if app_type := application_types().get(subject.partition(" ")[0]):
+                url_by_title.setdefault(
+                    app_type.title, build_application_url(record.cluster, application) if application else ""
+                )
     return url_by_title
 
 

@@ -44,6 +44,9 @@ def test_own_address_in_a_zoo_cfg_gets_a_warning():
         ("zookeeper.connect=a:2181,b:2181/kafka\nzookeeper.connection.timeout.ms=18000", "a:2181,b:2181/kafka"),
         ("<property><name>hbase.zookeeper.quorum</name><value>a:2181,b:2181</value></property>", "a:2181,b:2181"),
         ("zkCli.sh a:2181", "a:2181"),
+        ("#zookeeper.connect=old:2181\nzookeeper.connect=a:2181/kafka\nlisteners=x://b:9092", "a:2181,b:9092/kafka"),
+        ("zookeeper.connect=a\\:2181,b\\:2181/kafka", "a:2181,b:2181/kafka"),
+        ("zookeeper:\n  hosts:\n    - a:2181\n  root: /l", "a:2181"),
         ("zookeeper.connect a:2181,b:2181", "a:2181,b:2181"),
         ("bin/zkCli.sh -server 10.0.0.1:2181 ls /", "10.0.0.1:2181"),
         ("[zookeeper:a]\nservers=a:2181\n[zookeeper:b]\nservers=b:2181", "a:2181,b:2181"),
@@ -57,3 +60,12 @@ def test_other_text_is_refused_with_its_addresses(text, offer):
         read_pasted_servers(text)
     assert str(refusal.value) == values.WRITE_SERVERS + (f". Did you mean {offer}?" if offer else "")
     assert find_servers(text) == offer
+
+
+def test_section_with_two_paths_is_refused():
+    with pytest.raises(ValueError, match="two paths, /l and /r"):
+        read_pasted_servers("[zookeeper]\nservers=a:2181/l\npath=/r")
+
+
+def test_line_of_a_list_in_json_is_read():
+    assert read_pasted_servers('"a:2181,b:2181/kafka",') == read_pasted_servers("a:2181,b:2181/kafka")

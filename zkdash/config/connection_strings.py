@@ -71,8 +71,9 @@ def parse_connection_string(text: str) -> ConnectionString:
     try:
         connection = _parse_any_notation(text)
         values.servers(connection.servers)
-    except values.NoServerList:
-        raise ask_for_servers(text) from None
+    except ValueError as error:
+        is_foreign = isinstance(error, values.NoServerList) or (re.search(r'"|:\s', text) and "<" not in text)
+        raise (ask_for_servers(text) if is_foreign else error) from None
     return connection
 
 
@@ -83,9 +84,9 @@ def ask_for_servers(text: str) -> values.NoServerList:
 
 
 def find_servers(text: str) -> str:
-    """Return the HOST:PORT pairs in any text, with the path after the last. They may be other programs' addresses."""
-    path_by_server = dict(_HOST_AND_PORT.findall(text))
-    return ",".join(path_by_server) + next(reversed(path_by_server.values()), "")
+    """Return the HOST:PORT pairs in any text, and the first path. They may be other programs' addresses."""
+    path_by_server = dict(_HOST_AND_PORT.findall(re.sub(r"(?m)^\s*#.*|\\(?=[:/])", "", text)))
+    return ",".join(path_by_server) + next(filter(None, path_by_server.values()), "")
 
 
 def _parse_any_notation(text: str) -> ConnectionString:

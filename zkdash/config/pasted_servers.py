@@ -24,7 +24,7 @@ def read_pasted_servers(text: str) -> ConnectionString:
     if zoo_cfg.is_zoo_cfg(text):
         return _read_zoo_cfg(text)
 
-    connection = parse_connection_string(clean_value(text, Form.SERVERS)[0])
+    connection = parse_connection_string(clean_value(text.removesuffix(","), Form.SERVERS)[0])
     have_ports = {values.host_port(word)[1] is not None for word in values.words(connection.servers)}
     if len(have_ports) > 1 and _SPACE_BETWEEN_WORDS.search(connection.servers):
         raise ask_for_servers(text)  # a command or a setting's name would become a server
@@ -37,7 +37,12 @@ def _read_own_section(settings: Settings) -> ConnectionString:
     listed = (
         z_path if z_path.servers else parse_connection_string(clean_value(settings.get("servers", ""), Form.SERVERS)[0])
     )
-    path = values.znode_path(listed.path or clean_value(settings.get("path", ""), Form.PATH)[0]).removesuffix("/")
+    paths = {
+        values.znode_path(each) for each in (listed.path, clean_value(settings.get("path", ""), Form.PATH)[0]) if each
+    }
+    if len(paths) > 1 and not z_path.servers:
+        raise ValueError(f"this has two paths, {' and '.join(sorted(paths))}: keep one")
+    path = values.znode_path(listed.path or next(iter(paths), "")).removesuffix("/")
     path = path + z_path.path[1:] if z_path.path.startswith(".") else z_path.path or path
     has_tls = values.yes_no(clean_value(settings.get("tls", ""), Form.WORD)[0] or "no")
     return replace(listed, path=path, needs_tls=listed.needs_tls or has_tls)

@@ -129,6 +129,17 @@ def test_hook_only_runs_after_a_question(zkdash, page, tmp_path):
     assert runs.read_text().split() == ["run"] * 3
 
 
+def test_sending_one_form_keeps_the_note_in_another(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/alerts/incidents/1"))
+    page.get_by_label("Note for your team").fill("half a no")
+    page.locator("#add-note [name=text]").fill("Checked the disks")
+    page.get_by_role("button", name="Add note").click()
+
+    expect(page.locator("#done")).to_have_text("Note added.")
+    expect(page.get_by_label("Note for your team")).to_have_value("half a no")
+    expect(page.locator("#add-note [name=text]")).to_have_value("")
+
+
 def test_acknowledgement_by_another_user_keeps_typed_note(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/alerts/incidents/1"))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

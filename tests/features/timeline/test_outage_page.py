@@ -389,3 +389,23 @@ async def test_removed_cluster_keeps_its_lane_and_outages_for_those_who_may_see_
     site.platform.access = Door(site.platform.access)
     site.platform.access.person = person(Role.VIEWER, ("zqother",))
     assert 'id="lanes-row-a"' not in await site.text("/timeline")
+
+
+async def test_report_keeps_the_concurrent_outage_of_a_removed_cluster(site):
+    await lose(site)
+    await lose(site, "zqother")
+    site.remove("zqother")
+    await site.settled()
+
+    for url in (OUTAGE, f"{OUTAGE}/story.md"):
+        assert "zqother" in (await site.text(url)).partition("Other clusters")[2]
+
+
+async def test_removing_an_acknowledgement_returns_to_the_report_that_was_open(site):
+    alert = await lose(site)
+    await post(site, f"/alerts/incidents/{alert.id}/acknowledge", by="Ada")
+
+    headers = OUR_FORM | {"Referer": f"http://localhost{OUTAGE}"}
+    path = f"/alerts/incidents/{alert.id}/unacknowledge"
+    async with site.client.post(path, headers=headers, allow_redirects=False) as response:
+        assert response.headers["Location"] == OUTAGE

@@ -84,6 +84,7 @@ async def acknowledge(request: web.Request) -> web.Response:
     if errors:
         return await _render_page(request, incident, errors=errors, status=400)
 
+    return_url = find_form_page_url(request, form, url_for_incident(incident.id))
     includes = build_acknowledgement_filter(incident, set(form["shown"].split()), request.app[ZKDASH])
     try:
         await request.app[ZKDASH].alerts.actions.acknowledge(
@@ -101,10 +102,9 @@ async def acknowledge(request: web.Request) -> web.Response:
             )
         await request.app[ZKDASH].alerts.actions.add_late_note(incident.id, by, note)
         await audit_incident(request, "note-add", incident, by)
-        return forms.remember_name(forms.redirect(url_for_incident(incident.id), "noted-late"), by)
+        return forms.remember_name(forms.redirect(return_url, "noted-late"), by)
     await audit_incident(request, "incident-acknowledge", incident, by)
 
-    return_url = find_form_page_url(request, form, url_for_incident(incident.id))
     clusters = visible_to(request).alerts.list_affected_clusters(incident)
     response = forms.redirect(return_url, forms.to_acknowledged_flash(clusters))
     return forms.remember_name(response, by)
@@ -119,7 +119,7 @@ async def unacknowledge(request: web.Request) -> web.Response:
             incident.id, by, can_operate=person.permissions.can_operate
         )
         await audit_incident(request, "incident-unacknowledge", incident, by)
-        return url_for_incident(incident.id)
+        return find_form_page_url(request, {"back": ""}, url_for_incident(incident.id))
 
     return await submit_action(request, remove_acknowledgement, "unacknowledged")
 

@@ -166,6 +166,8 @@ _WORDS_BY_RESPONSE = {"acknowledged": "Acknowledged", "unacknowledged": "Acknowl
 def list_acknowledgements(incidents: Iterable[Incident]) -> list[Entry]:
     """Return an entry for each response of a person, which may cover several of the incidents."""
     incident_by_response = {response: incident for incident in incidents for response in incident.responses}
+    for response in [each for each in incident_by_response if each.note]:  # other alerts have it without its note
+        incident_by_response.pop(response._replace(note=""), None)
     return [
         Entry(
             at=response.at,

@@ -24,6 +24,7 @@ from zkdash.features.sessions.views import advise_on_loss
 from zkdash.features.timeline.address import TimelineAddress, View, select_outage
 from zkdash.features.timeline.outage_page import marking, wording
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE, require_outage
+from zkdash.features.timeline.outage_page.related import list_other_clusters
 from zkdash.features.timeline.outage_page.report import OutageReport, read_outage_report
 from zkdash.status.marks import MarkConflict, find_reason_against_marking
 from zkdash.status.outages import Outage
@@ -179,7 +180,7 @@ def _build_common_context(visible: Visible, report: OutageReport, *, is_shared: 
         "cause": wording.describe_cause(outage, report.alerts),
         "impact": wording.describe_impact(outage),
         "status_now": describe_condition(condition).sentence.rstrip(".") if cluster and not is_shared else "",
-        "has_other_clusters": any(name != outage.cluster for name in visible.clusters.names()),
+        "has_other_clusters": bool(list_other_clusters(visible, outage, now_ms())),
         "sees_every_cluster": visible.permissions.sees_every_cluster,
         "is_incomplete": visible.outages.is_incomplete,
         "name_alert": chronology.name_alert,

@@ -39,7 +39,7 @@ class RelatedOutages:
 async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOutages:
     """Raises StoreUnavailable."""
     since = outage.started_at - LOOKBACK_MS
-    other_clusters = [name for name in visible.clusters.names() if name != outage.cluster]
+    other_clusters = list_other_clusters(visible, outage, now)
     kinds = (OutageKind.OWN_FAULT,) if outage.is_own_fault else MEASURED_KINDS
     earlier, overlapping = await visible.outages.find_each(
         (OutageFilter((outage.cluster,), since=since, until=outage.started_at - 1), MAX_PREVIOUS),
@@ -61,6 +61,12 @@ async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOut
         earlier_part=next((part for part in parts if outage.continues(part)), None),
         later_part=next((part for part in parts if part.continues(outage)), None),
     )
+
+
+def list_other_clusters(visible: Visible, outage: Outage, now: int) -> list[str]:
+    """Those that were removed later count, so that a report stays as it was."""
+    removed = visible.events.list_removed_clusters(outage.started_at, outage.ended_at or now)
+    return [name for name in (*visible.clusters.names(), *removed) if name != outage.cluster]
 
 
 def _are_parts(one: Outage, other: Outage) -> bool:

@@ -278,9 +278,9 @@ def test_masked_paths_only_allow_receivers_and_removals(filled):
 
 
 @pytest.mark.parametrize(("trust", "is_trusted"), [("no", False), ("yes", True)])
-def test_saved_tags_decide_access_only_like_included_ones(home, trust, is_trusted):
-    home.start(f"{ON}[access]\ntrust_included_tags = {trust}\n")
-    assert home.add("zookeeper:a", servers="zk", tags="env=dev").clusters[0].is_trusted == is_trusted
+def test_beside_clusters_in_files_saved_tags_decide_access_only_like_included_ones(home, trust, is_trusted):
+    home.start(f"{ON}[zookeeper:z]\nservers = zk9\n[access]\ntrust_included_tags = {trust}\n")
+    assert home.add("zookeeper:a", servers="zk", tags="env=dev").clusters[-1].is_trusted == is_trusted
 
 
 def test_unfinished_edit_of_the_main_file_is_neither_applied_nor_in_the_way(home):

@@ -15,9 +15,11 @@ tags = region=eu, env=test
 [zookeeper:pay]
 tags = env=prod, team=payments  # since the split
 [zookeeper:pay-test]
+servers = zk2
 tags =
   - team=payments
 [zookeeper:search]
+servers = zk3
 tags = env=prod
 """
 ACCESS = f"""

@@ -16,9 +16,10 @@ from tests.support.services.rule_desk import NAMES, SERVERS, WELL, Desk, view
 from zkdash.common import clock
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
-from zkdash.common.tags import ClusterIdentity
+from zkdash.config.clusters import ClusterConfig
 from zkdash.config.ini import read
-from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, read_rules, rule_options
+from zkdash.config.rule_sections import read_rules
+from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, rule_options
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.samples import Counters, MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
@@ -37,7 +38,8 @@ def rules_of(path: Path, text: str, *clusters: str) -> tuple[RulesConfig, list[s
     path = path / "zkdash.conf"
     path.write_text(text)
     document = read([path], {})
-    return read_rules(document, list(map(ClusterIdentity, clusters)), clusters), [str(one) for one in document.errors]
+    configs = [ClusterConfig(name, servers=((name, 2181),)) for name in clusters]
+    return read_rules(document, configs, clusters), [str(one) for one in document.errors]
 
 
 @pytest.mark.slow

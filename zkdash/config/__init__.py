@@ -42,7 +42,8 @@ from zkdash.config.kubernetes import KUBERNETES_POLL_INTERVAL_S, Kubernetes, add
 from zkdash.config.masking import MaskingConfig, read_masking
 from zkdash.config.named_files import FileContents, LastValid, NamedFiles, read_content
 from zkdash.config.options import read_section
-from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_rules, read_znode_rules
+from zkdash.config.rule_sections import read_rules
+from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_znode_rules
 from zkdash.config.saved import Saved, Sections
 from zkdash.config.saved_sections import add_saved_sections, build_with_saved, find_saved
 from zkdash.config.sections import SECTIONS, check_names, check_references, is_valid_section
@@ -239,7 +240,7 @@ def _build_config(inputs: _Inputs, saved: Sections, named_files: NamedFiles, run
         alerts=_read_routes_again(document, running.alerts) if running else read_routes(document),
         alerting=read_section(document, "alerts", AlertingConfig),
         silences=read_silences(document),
-        rules=read_rules(document, identities, cluster_names),
+        rules=read_rules(document, clusters, cluster_names),
         znode_rules=read_znode_rules(document),
         folders=read_folder_configs(document, cluster_names),
         replicas=read_section(document, "replicas", ReplicasConfig),

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from zkdash.common import StartError
 from zkdash.config import values
-from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, User, read_users, write_users
+from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, AccessConfig, GrantConfig, User, read_users, write_users
 from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.sign_in_file import Sections
 
@@ -20,6 +20,17 @@ ROLES = ("viewer", *GROUP_BY_ROLE)
 PLAIN_NAME = re.compile(r"\w[\w.@+-]{0,99}")
 """The usernames that a grant reads as they are written."""
 ADMINS = f"{GRANT_PREFIX}setup-admins"
+_ROLE_GRANTS = {GrantConfig(f"setup-{role}s", groups=(group,), role=role) for role, group in GROUP_BY_ROLE.items()}
+SETUP_GRANTS = {*_ROLE_GRANTS, GrantConfig("setup-everybody", users=("*",))}
+
+
+def has_role_grants(access: AccessConfig) -> bool:
+    return access.sign_in == "basic" and _ROLE_GRANTS.issubset(access.grants)
+
+
+def has_only_role_grants(access: AccessConfig) -> bool:
+    """With any other grant, a new person could escape a denial, and a reset could take over somebody who may unmask."""
+    return access.sign_in == "basic" and set(access.grants) == SETUP_GRANTS
 
 
 def get_role(user: User) -> str:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache, partial
+from typing import NamedTuple
 
 import re2
 
@@ -15,10 +16,11 @@ from zkdash.common.selectors import ClusterSelector, Reading, get_selector, pars
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
-from zkdash.config.ini import Document
+from zkdash.config.ini import Document, SourceLocation
 from zkdash.config.options import Option, SectionReader, option, options_of
 
 RULES_SECTION = "rules"
+EVERY_CLUSTER = "*"
 MAX_FOR_S = 86_400.0
 _USUAL_LIMITS = ("", "on", "yes")
 ZNODE_RULE_PREFIX = "rule:"
@@ -48,7 +50,7 @@ class RuleOption:
     """The option of a monitoring rule. Its `unit` is None if it has no limit.
 
     If `below` is True, it fires when the value is below the limit instead of above it. `on` are the settings that "on"
-    stands for if the rule is off by default.
+    stands for if the rule is off by default. All paths of an ensemble share the alerts of one that `is_about_servers`.
     """
 
     key: str
@@ -57,6 +59,7 @@ class RuleOption:
     unit: Unit | None = None
     below: bool = False
     on: str = ""
+    is_about_servers: bool = True
 
     @property
     def name(self) -> str:
@@ -102,71 +105,34 @@ class ZnodeCondition:
         return self.kind in ("missing", "scarce")
 
 
+class Source(NamedTuple):
+    """The section that sets a rule, and the line where it does."""
+
+    section: str
+    place: SourceLocation
+
+
 @dataclass(frozen=True, slots=True)
 class RulesConfig:
     """The settings of each rule (None: off): the `common` ones, and those of `clusters` that a section covers.
 
-    `selectors` has the option clusters of each [rules:NAME] that sets it.
+    `selectors` has the option clusters of each [rules:NAME] in the files that sets it.
     """
 
     common: Mapping[str, RuleConfig | None]
     clusters: Mapping[str, Mapping[str, RuleConfig | None]]
     selectors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    sources: Mapping[str, Mapping[str, Source]] = field(default_factory=dict, compare=False)
+    """What sets each rule that hasn't its default, for the `clusters` and for EVERY_CLUSTER."""
+    saved: Mapping[str, Mapping[str, str]] = field(default_factory=dict, compare=False)
+    """The sections saved in the browser, by rule and then by cluster or EVERY_CLUSTER. Files may hide them."""
 
     def for_cluster(self, cluster: str) -> Mapping[str, RuleConfig | None]:
         return self.clusters.get(cluster, self.common)
 
-
-def read_rules(document: Document, clusters: Sequence[ClusterIdentity], possible_names: Iterable[str]) -> RulesConfig:
-    """Read `[rules]` and all `[rules:NAME]` sections. One without clusters is named after one of `possible_names`."""
-    names = list(dict.fromkeys(possible_names))
-
-    @cache
-    def read_settings(section: str, *parents: str) -> dict[str, RuleConfig | None]:
-        overridden = read_settings(*parents) if parents else default_rule_settings()
-        return _read_rule_settings(document, section, overridden)
-
-    by_cluster = {}
-    selectors = {}
-    for section in document.list_sections(f"{RULES_SECTION}:"):
-        name = section.partition(":")[2]
-        settings = read_settings(section, RULES_SECTION)
-        if "clusters" in document.section(section):
-            selectors[name] = SectionReader(document, section, [CLUSTERS_OPTION]).read("clusters")
-        elif name in names:
-            by_cluster[name] = settings
-        else:
-            document.error(section, "", f"cluster {name} not found; configured: {', '.join(names[:20]) or 'none'}")
-    if "clusters" in document.section(RULES_SECTION):
-        document.error(RULES_SECTION, "clusters", f"this section is for all clusters: write [{RULES_SECTION}:NAME]")
-
-    for cluster in clusters:
-        sections = _list_sections_of_cluster(document, selectors, cluster)
-        if sections != (RULES_SECTION,):
-            by_cluster[cluster.name] = read_settings(*sections)
-    return RulesConfig(read_settings(RULES_SECTION), by_cluster, selectors)
-
-
-def _list_sections_of_cluster(
-    document: Document, selectors: Mapping[str, tuple[str, ...]], cluster: ClusterIdentity
-) -> tuple[str, ...]:
-    """Return the sections that set a cluster's rules. The first that has an option wins."""
-    own = [name for name in (cluster.name, *cluster.former_names) if name not in selectors]
-    last_first = [name for name in reversed(list(selectors)) if get_selector(selectors[name]).matches(cluster)]
-    sections = (f"{RULES_SECTION}:{name}" for name in (*own, *last_first))
-    return (*(section for section in sections if section in document.values), RULES_SECTION)
-
-
-def _read_rule_settings(
-    document: Document, section: str, overridden: Mapping[str, RuleConfig | None]
-) -> dict[str, RuleConfig | None]:
-    """Return the `overridden` settings with the changes that a section makes."""
-    settings = dict(overridden)
-    for rule in rule_options().values():
-        if rule.key in document.section(section):
-            declared = Option(rule.key, rule.default, partial(parse, rule, overridden=overridden[rule.name]))
-            settings[rule.name] = SectionReader(document, section, [declared]).read(rule.key)
-    return settings
+    def find_source(self, rule: str, cluster: str) -> Source | None:
+        """Return None if the rule has its default."""
+        return self.sources.get(cluster if cluster in self.clusters else EVERY_CLUSTER, {}).get(rule)
 
 
 def default_rule_settings() -> dict[str, RuleConfig | None]:
@@ -202,8 +168,8 @@ def _parse_limits(rule: RuleOption, text: str, for_s: float, overridden: RuleCon
     if len(parts) > 2:
         raise ValueError(_advise_on_syntax(rule))
 
-    warning = _parse_limit(rule, parts[0])
-    critical = _parse_limit(rule, parts[1]) if len(parts) == 2 else _keep_critical_limit(rule, warning, overridden)
+    warning = parse_limit(rule, parts[0])
+    critical = parse_limit(rule, parts[1]) if len(parts) == 2 else _keep_critical_limit(rule, warning, overridden)
     if warning is None and critical is None:
         raise ValueError(f"{_advise_on_syntax(rule)}; a single off disables the rule")
 
@@ -218,7 +184,7 @@ def _parse_limits(rule: RuleOption, text: str, for_s: float, overridden: RuleCon
 def _keep_critical_limit(rule: RuleOption, warning: float | None, overridden: RuleConfig | None) -> float | None:
     """Return the critical limit that goes with a single limit. It moves with a warning that passes it."""
     usual_text = rule.usual.partition("for ")[0].partition("/")[2].strip()
-    critical = overridden.critical if overridden else _parse_limit(rule, usual_text or "off")
+    critical = overridden.critical if overridden else parse_limit(rule, usual_text or "off")
     if warning is None or critical is None:
         return None
     return min(warning, critical) if rule.below else max(warning, critical)
@@ -228,7 +194,8 @@ def _advise_on_syntax(rule: RuleOption) -> str:
     return f"write off, on, or LIMIT for DURATION, such as {rule.usual}"
 
 
-def _parse_limit(rule: RuleOption, text: str) -> float | None:
+def parse_limit(rule: RuleOption, text: str) -> float | None:
+    """Parse one limit; None if it's off. Raises ValueError."""
     if text.lower() == "off":
         return None
     if rule.unit is Unit.DURATION:

@@ -1,4 +1,4 @@
-"""The file beside the database with the clusters and receivers that were saved in the browser, and what it may have.
+"""The file beside the database with what was saved in the browser, and what it may have.
 
 It has ordinary sections, but it's no include. The web server writes it, so it's trusted as little as a form: it can
 only add whole sections with a few options, it has no variables, and the other files must be valid without it.
@@ -22,6 +22,7 @@ from zkdash.config.alerts import ALERT_PREFIX
 from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.clusters import CLUSTER_PREFIX
 from zkdash.config.ini import SectionText, printable, redact, split_sections
+from zkdash.config.rules import EVERY_CLUSTER, RULES_SECTION, ZNODE_RULE_PREFIX, rule_options
 from zkdash.config.saved_urls import find_url_problem
 from zkdash.config.sections import find_forms
 from zkdash.config.store import FILE_NAME, find_state_folder
@@ -37,6 +38,9 @@ FORMAT = 1
 KEYS_BY_KIND = {
     "zookeeper": ("label", "servers", "path", "tls", "auth", "sasl", "tags", "former_name", "record", "admin"),
     "alert": ("url", "secret", "on", "clusters"),
+    "rule": ("path", "when", "clusters", "severity", "for"),
+    "rules": ("clusters",),  # and one rule
+    "alerts": ("heartbeat_url",),
 }
 """The options in the forms."""
 FURTHER_KEYS_BY_KIND = {
@@ -50,7 +54,9 @@ FURTHER_KEYS_BY_KIND = {
     ),
 }  # fmt: skip
 """What people may add by hand, because it runs no program, names no file or route, and makes zkdash contact nobody."""
-SECRET_KEYS = ("auth", "sasl", "url", "secret")
+SECRET_KEYS = ("auth", "sasl", "url", "secret", "heartbeat_url")
+HEARTBEAT_SECTION = "alerts"
+RULE_PREFIXES = (ZNODE_RULE_PREFIX, f"{RULES_SECTION}:")
 _HEADER = f"""\
 # Format {FORMAT}
 # zkdash writes this file. It has secrets. A section loses its comments when its form is saved.
@@ -81,7 +87,7 @@ class Saved:
     `problems` has the sections that aren't in use, and `taken` those of them whose name the other files have.
     `parts` are what the file has, and `previous` the sections that were in use before it was read. Those that are
     `kept` have their previous settings, because of that error in the file.
-    `off_reason` is a sentence about why nothing can be saved, and `cluster_off_reason` about why no cluster can.
+    `off_reason` is a sentence about why nothing can be saved; the other reasons are about clusters and rules.
     """
 
     path: Path | None = None
@@ -94,6 +100,7 @@ class Saved:
     taken: frozenset[str] = frozenset()
     off_reason: str = "Saving in the browser is off."
     cluster_off_reason: str = "Saving in the browser is off."
+    rule_off_reason: str = "Saving in the browser is off."
 
     @property
     def is_writable(self) -> bool:
@@ -228,8 +235,10 @@ def format_section(section: str, settings: Settings) -> str:
 
 def _find_forbidden_section(section: str) -> Problems:
     kind, _, name = section.partition(":")
-    if kind not in KEYS_BY_KIND:
-        return {"": "only clusters and receivers can be saved"}
+    if kind not in KEYS_BY_KIND or section == RULES_SECTION or section.startswith(f"{HEARTBEAT_SECTION}:"):
+        return {"": "only clusters, receivers, rules and the heartbeat can be saved"}
+    if kind in (RULES_SECTION, HEARTBEAT_SECTION):  # zkdash names these
+        return {}
     try:
         values.name(name)
     except ValueError as error:
@@ -244,10 +253,11 @@ def find_forbidden(section: str, settings: Settings) -> Problems:
     if kind not in KEYS_BY_KIND:
         return problems
 
+    rule_keys = [rule.key for rule in rule_options().values() if kind == RULES_SECTION and rule.key in settings]
     for key, value in settings.items():
-        if key in FURTHER_KEYS_BY_KIND[kind]:
+        if key in FURTHER_KEYS_BY_KIND.get(kind, ()):
             continue
-        if key not in KEYS_BY_KIND[kind]:
+        if key not in (*KEYS_BY_KIND[kind], *rule_keys):
             problems[key] = "this option is unknown, or needs a configuration file"
         elif problem := _find_forbidden_value(key, value):
             problems[key] = problem
@@ -256,13 +266,23 @@ def find_forbidden(section: str, settings: Settings) -> Problems:
         problems["servers"] = "enter the servers"  # or it would be a second name for those in [zookeeper]
     if kind == "alert" and not settings.get("url"):
         problems["url"] = "enter the URL"
+    if kind == HEARTBEAT_SECTION and not settings.get("heartbeat_url"):
+        problems["heartbeat_url"] = "enter the URL"
+    if kind == RULES_SECTION and (len(rule_keys) != 1 or not _is_one_cluster_or_all(settings.get("clusters", ""))):
+        problems[""] = "here, a section sets one rule, for one cluster or for *. Others need a configuration file"
     return problems
+
+
+def _is_one_cluster_or_all(text: str) -> bool:
+    with contextlib.suppress(ValueError):
+        return text == EVERY_CLUSTER or bool(values.name(text))
+    return False
 
 
 def _find_forbidden_value(key: str, value: str) -> str:
     if any(unicodedata.category(character) in _CONTROL_CATEGORIES for character in value):
         return "write it on one line, without control characters"
-    if key == "url":
+    if key in ("url", "heartbeat_url"):
         return find_url_problem(_clean(value, Form.EXACT))
     if key == "sasl" and ":" not in value:
         return "enter a user and a password. Kerberos needs a configuration file"

@@ -13,7 +13,18 @@ from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, SAVED
 from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.ini import ConfigError, ConfigProblem, Document, add_section
-from zkdash.config.saved import SAVED_SUFFIX, Part, Problems, Saved, Sections, find_forbidden, find_own_file, read_saved
+from zkdash.config.people import has_role_grants
+from zkdash.config.saved import (
+    HEARTBEAT_SECTION,
+    SAVED_SUFFIX,
+    Part,
+    Problems,
+    Saved,
+    Sections,
+    find_forbidden,
+    find_own_file,
+    read_saved,
+)
 from zkdash.config.sections import find_forms
 from zkdash.config.sign_in_file import is_restart_due
 
@@ -45,7 +56,10 @@ def find_saved(document: Document, environ: Mapping[str, str], previous: Section
 
 def add_saved_sections(document: Document, sections: Sections) -> None:
     for section, settings in sections.items():
-        add_section(document, section, settings, SAVED, find_forms)
+        if section == HEARTBEAT_SECTION:  # the other options of the files stay
+            document.override(section, "heartbeat_url", settings["heartbeat_url"], source=SAVED.file)
+        else:
+            add_section(document, section, settings, SAVED, find_forms)
         if section.startswith(CLUSTER_PREFIX):
             _stop_inheritance(document, section)
 
@@ -85,6 +99,7 @@ def build_with_saved(saved: Saved, build: Callable[[Sections], Config], environ:
         problems=taken | problems,
         off_reason=off_reason,
         cluster_off_reason=off_reason or _explain_why_no_clusters(own_config),
+        rule_off_reason=off_reason or _explain_why_no_rules(own_config),
     )
     warnings = (*config.warnings, *saved.describe_trouble(), *_warn_of_file(own_config, saved))
     return replace(config, saved=saved, warnings=warnings)
@@ -178,9 +193,13 @@ def _find_taken_names(own_config: Config, sections: Sections) -> Iterator[tuple[
         for name in (cluster.name, *cluster.former_names):
             places.setdefault(CLUSTER_PREFIX + name, places.get(cluster.section, KUBERNETES))
 
+    if not own_config.alerting.heartbeat_url:
+        places.pop(HEARTBEAT_SECTION, None)
+
     for section in sections:
         if places.get(section, KUBERNETES) != KUBERNETES and section not in origin.displaced_sections:
-            yield section, {"name": f"{places[section]} has this name"}
+            what = "a heartbeat_url" if section == HEARTBEAT_SECTION else "this name"
+            yield section, {"name": f"{places[section]} has {what}"}
 
 
 def _explain_reference(error: ConfigProblem, saved: Saved) -> ConfigProblem:
@@ -225,6 +244,13 @@ def _explain_why_no_clusters(own_config: Config) -> str:
     if not own_config.masking.paths:
         return ""
     return "With [masking] paths, clusters can't be saved, because another path would show the masked values."
+
+
+def _explain_why_no_rules(own_config: Config) -> str:
+    """An upgrade lets nobody turn off the rules of clusters that they couldn't remove."""
+    if own_config.web.save_in_browser == "yes" or not own_config.clusters or has_role_grants(own_config.access):
+        return ""
+    return "To change rules here, run zkdash setup with your name, or set [web] save_in_browser = yes."
 
 
 def _warn_of_file(own_config: Config, saved: Saved) -> Iterator[str]:

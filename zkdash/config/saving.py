@@ -6,21 +6,23 @@ import hashlib
 import hmac
 import os
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.words import describe_excess
 from zkdash.config import SAVED_SECTIONS, Config, Origin, values
-from zkdash.config.clusters import CLUSTER_PREFIX
+from zkdash.config.clusters import CLUSTER_PREFIX, group_by_ensemble
 from zkdash.config.connection_strings import parse_connection_string
 from zkdash.config.ini import ConfigProblem
 from zkdash.config.named_files import LastValid, NamedFiles
 from zkdash.config.pasted_servers import read_pasted_servers
+from zkdash.config.rules import rule_options
 from zkdash.config.saved import (
     FURTHER_KEYS_BY_KIND,
     KEYS_BY_KIND,
+    RULE_PREFIXES,
     SECRET_KEYS,
     Part,
     Problems,
@@ -36,7 +38,13 @@ from zkdash.config.saved import (
 from zkdash.config.text_files import MAX_FILE_BYTES
 
 MAX_VALUE_LENGTH = 4000
-_PLACEHOLDERS = {"auth": "USER:PASSWORD", "sasl": "USER:PASSWORD", "url": "URL", "secret": "SECRET"}
+_PLACEHOLDERS = {
+    "auth": "USER:PASSWORD",
+    "sasl": "USER:PASSWORD",
+    "url": "URL",
+    "secret": "SECRET",
+    "heartbeat_url": "URL",
+}
 _RUN, _STAMP_KEY = secrets.token_hex(4), secrets.token_bytes(16)
 
 
@@ -96,11 +104,19 @@ def section_as_text(section: str, settings: Settings) -> str:
     return format_section(section, {key: _PLACEHOLDERS.get(key, value) for key, value in settings.items() if value})
 
 
-def try_edit(running: Config, edit: Edit) -> Trial:
-    """Check an edit without saving it, also if saving is off. Raises Refused. This blocks.
+def try_edit(running: Config, *edits: Edit) -> Trial:
+    """Check edits without saving them, also if saving is off. Raises Refused. This blocks.
 
     The other files aren't read, so edits that nobody has signalled are neither applied nor in the way.
     """
+    trial = Trial(running, {})
+    for edit in edits:
+        next_trial = _try_one_edit(trial.config, edit)
+        trial = replace(next_trial, warnings={**trial.warnings, **next_trial.warnings})
+    return trial
+
+
+def _try_one_edit(running: Config, edit: Edit) -> Trial:
     origin = _get_origin(running)
     if too_long := _find_too_long(running, edit.settings or {}):  # before anything parses it
         raise Refused(too_long)
@@ -156,20 +172,19 @@ def _read_pasted_servers(edit: Edit) -> tuple[Edit, Problems]:
     return replace(edit, settings=settings), {"servers": pasted.advice} if is_advice_lost else {}
 
 
-def save_edit(running: Config, edit: Edit) -> Config:
-    """Write the file, and return the configuration to apply. Raises Refused. This blocks."""
+def save_edit(running: Config, *edits: Edit) -> Config:
+    """Write all edits or none, and return the configuration to apply. Raises Refused. This blocks."""
     saved = running.saved
-    is_new_or_changed_cluster = edit.section.startswith(CLUSTER_PREFIX) and edit.settings is not None
-    off_reason = saved.cluster_off_reason if is_new_or_changed_cluster else saved.off_reason
+    off_reason = next(filter(None, (_explain_why_off(saved, edit) for edit in edits)), "")
     if off_reason or saved.path is None:
         raise Refused({"": off_reason})
     _check_file_is_unchanged(saved.path, saved.parts)
 
-    trial = try_edit(running, edit)
-    if trial.warnings and not edit.despite_warnings:
+    trial = try_edit(running, *edits)
+    if trial.warnings and not all(edit.despite_warnings for edit in edits):
         raise Refused(trial.warnings, is_warning=True)
 
-    text = format_file(_list_section_texts(saved, edit, trial.config.saved.sections))
+    text = format_file(_list_section_texts(saved, edits, trial.config.saved.sections))
     if len(text.encode(errors="replace")) > MAX_FILE_BYTES:
         raise Refused({"": f"nothing was saved, because {saved.path} would exceed {MAX_FILE_BYTES >> 20} MiB"})
     try:
@@ -184,22 +199,36 @@ def save_edit(running: Config, edit: Edit) -> Config:
     return config
 
 
-def _list_section_texts(saved: Saved, edit: Edit, sections: Sections) -> Iterator[str]:
-    """Yield the file's sections after an edit. Those that it doesn't change stay as they are, with their errors."""
+def _explain_why_off(saved: Saved, edit: Edit) -> str:
+    if edit.settings is not None and edit.section.startswith(CLUSTER_PREFIX):
+        return saved.cluster_off_reason
+    if edit.settings is not None and edit.section.startswith(RULE_PREFIXES):
+        return saved.rule_off_reason
+    return saved.off_reason
+
+
+def _list_section_texts(saved: Saved, edits: Sequence[Edit], sections: Sections) -> Iterator[str]:
+    """Yield the file's sections after edits. Those that they don't change stay as they are, with their errors."""
     if not saved.parts:  # the file may have been deleted
         yield from (format_section(section, settings) for section, settings in sections.items())
         return
 
-    edited_texts = [] if edit.settings is None else [format_section(edit.section, sections[edit.section])]
+    edited_texts = {
+        edit.old_section or edit.section: []
+        if edit.settings is None
+        else [format_section(edit.section, sections[edit.section])]
+        for edit in edits
+    }
     for part in saved.parts:
-        if part.section == (edit.old_section or edit.section):
-            yield from edited_texts
-            edited_texts = []
+        if part.section in edited_texts:
+            yield from edited_texts[part.section]
+            edited_texts[part.section] = []
         elif sections.get(part.section) == saved.sections.get(part.section) or part.section in saved.faults:
             yield part.text
-        else:  # a receiver that follows a rename
+        elif part.section in sections:  # it follows the rename or the removal of a cluster
             yield format_section(part.section, sections[part.section])
-    yield from edited_texts
+    for texts in edited_texts.values():
+        yield from texts
 
 
 def _fit_to_form(section: str, problems: Problems) -> Problems:
@@ -251,7 +280,13 @@ def _apply_edit(running: Config, edit: Edit) -> Sections:
     if old_section and not is_unchanged(running, old_section, edit.stamp):
         raise Refused({"": "it was changed or removed after you opened this form: open it again"})
     if edit.settings is None:
-        return {section: settings for section, settings in sections.items() if section != old_section}
+        remaining = {section: settings for section, settings in sections.items() if section != old_section}
+        was_monitored = old_section.startswith(CLUSTER_PREFIX) and old_section not in running.saved.problems
+        return (
+            dict(_follow_removal(running, remaining, old_section.removeprefix(CLUSTER_PREFIX)))
+            if was_monitored
+            else remaining
+        )
 
     if edit.section != old_section:
         _check_name_is_free(running, edit.section, old_section)
@@ -314,7 +349,7 @@ def _parse_servers(settings: Settings) -> set[tuple[str, int]]:
 
 
 def _follow_rename(sections: Sections, old_name: str, name: str) -> Iterator[tuple[str, Settings]]:
-    """Yield the renamed cluster with its former name, and the saved receivers that named it."""
+    """Yield the renamed cluster with its former name, and the saved receivers and rules that named it."""
     for section, settings in sections.items():
         selector = settings.get("clusters", "")
         if section == CLUSTER_PREFIX + name:
@@ -323,3 +358,21 @@ def _follow_rename(sections: Sections, old_name: str, name: str) -> Iterator[tup
         elif not has_tag_syntax(selector) and old_name in values.words(selector):
             names = [name if each == old_name else each for each in values.words(selector)]
             yield section, {**settings, "clusters": ", ".join(names)}
+
+
+def _follow_removal(running: Config, sections: Sections, name: str) -> Iterator[tuple[str, Settings]]:
+    """Yield the sections without a removed cluster's rules, or a later cluster of its name would inherit them.
+
+    Those about its servers pass to another path of its ensemble, to which they have applied as well.
+    """
+    other_paths = [path for path in group_by_ensemble(running.clusters)[name] if path != name]
+    keys_about_servers = {rule.key for rule in rule_options().values() if rule.is_about_servers}
+    for section, settings in sections.items():
+        selector = settings.get("clusters", "")
+        names = [] if has_tag_syntax(selector) else values.words(selector)
+        if name not in names or not section.startswith(RULE_PREFIXES) or section in running.saved.faults:
+            yield section, settings
+            continue
+        heirs = other_paths[:1] if keys_about_servers & settings.keys() else []
+        if remaining := [each for each in names if each != name] or heirs:
+            yield section, {**settings, "clusters": ", ".join(remaining)}

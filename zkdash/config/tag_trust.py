@@ -6,7 +6,7 @@ appears on a public status page.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import replace
 
 from zkdash.common.selector_syntax import has_tag_syntax
@@ -23,16 +23,23 @@ _KEYS_THAT_DECIDE_ACCESS = frozenset({"users", "groups", "role", "clusters", "pa
 _HOW_TO_TRUST_INCLUDES = "To trust included files, write [access] trust_included_tags = yes in the main configuration"
 
 
-def mark_untrusted_clusters(document: Document, clusters: Iterable[ClusterConfig]) -> tuple[ClusterConfig, ...]:
+def mark_untrusted_clusters(document: Document, clusters: Sequence[ClusterConfig]) -> tuple[ClusterConfig, ...]:
     """Return the clusters, with `is_trusted` False where a source that isn't trusted may have chosen their tags."""
     untrusted_files = _list_untrusted_files(document)
     if not _is_allowed(document, "trust_kubernetes_tags", untrusted_files):
         untrusted_files.add(KUBERNETES.file)
+    if all(document.location(cluster.section) == SAVED for cluster in clusters) and not _selects_for_access(document):
+        untrusted_files.discard(SAVED.file)  # whoever saves tags could put these clusters into any view by name
 
     return tuple(
         replace(cluster, is_trusted=untrusted_files.isdisjoint(_list_sources(document, cluster)))
         for cluster in clusters
     )
+
+
+def _selects_for_access(document: Document) -> bool:
+    sections = (each for each in document.values if each.startswith((GRANT_PREFIX, VIEW_PREFIX, STATUS_PREFIX)))
+    return any(document.has(section, "clusters") for section in sections)
 
 
 def check_overridden_access(document: Document) -> None:

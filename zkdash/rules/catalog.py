@@ -73,4 +73,5 @@ def _to_option(rule: Rule[object]) -> RuleOption:
         unit=rule.unit,
         below=rule.is_lower_limit,
         on=rule.on,
+        is_about_servers=not rule.is_about_data,
     )

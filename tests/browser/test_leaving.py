@@ -57,10 +57,11 @@ def test_admin_removes_a_person_and_keeps_their_view(site: ZkDashProcess, open_p
     page = open_page(own=True, extra_http_headers=ADA)
     page.goto(site.url("/account/everybody"))
 
-    page.get_by_role("link", name="Remove this person").click()
+    page.get_by_role("button", name="More actions for leo").click()
+    page.get_by_role("link", name="Remove…").click()
     expect(page.get_by_label("Kafka team")).to_be_checked()
     assert violations(page, "main") == {}
     page.get_by_role("button", name="Remove this person").click()
 
-    expect(page.locator("#done")).to_have_text("Person removed. If you took over views, replace their URLs.")
-    expect(page.get_by_role("region", name="Table of people").locator("[data-label=User]")).to_have_text(["ada"])
+    expect(page.locator("#done")).to_contain_text("the views that you took over, so replace those")
+    expect(page.get_by_role("table", name="People").get_by_role("rowheader")).to_have_text(["ada you", "leo"])

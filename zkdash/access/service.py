@@ -48,7 +48,7 @@ from zkdash.common.selectors import get_selector, is_plain_name
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
-from zkdash.config.access import AccessConfig, GrantConfig, Network
+from zkdash.config.access import AccessConfig, GrantConfig, Network, User
 from zkdash.config.lists import add_unlikely_items
 from zkdash.config.values import is_loopback
 from zkdash.store import Store
@@ -92,8 +92,18 @@ async def sign_in_with_password(
 ) -> tuple[Session, str] | None:
     """Return a new session and its cookie's secret; None if the name or password is wrong.
 
-    Raises RetryLater after too many failures, and TooManySignIns.
+    Raises as `check_password` does.
     """
+    user = await check_password(access, name, password, request)
+    return None if user is None else await start_password_session(access, user, request)
+
+
+async def start_password_session(access: AccessService, user: User, request: web.Request) -> tuple[Session, str]:
+    return await start_session(access, user.name, user.groups, "basic", request, stamp=fingerprint_password(user))
+
+
+async def check_password(access: AccessService, name: str, password: str, request: web.Request) -> User | None:
+    """Return the user with this name and password. Raises RetryLater after many failures, and TooManySignIns."""
     await access.reload_users()  # zkdash user add may have run a moment ago
     name = access.config.normalize(name)
     address = request.remote or ""
@@ -111,7 +121,7 @@ async def sign_in_with_password(
         return None
 
     access.throttle.record_success(name, address)
-    return await start_session(access, user.name, user.groups, "basic", request, stamp=fingerprint_password(user))
+    return user
 
 
 async def sign_in_with_provider(
@@ -509,7 +519,7 @@ class AccessService(Service):
         """Return the session of a request if it's valid, otherwise None."""
         secret = request.cookies.get(self.cookie_name(request))
         session = self.sessions.find(secret) if secret else None
-        return session if session is not None and self._is_session_valid(session) else None
+        return session if session is not None and self.is_session_valid(session) else None
 
     def cookie_name(self, request: web.Request) -> str:
         """Return the name of the session cookie. With TLS, its prefix makes browsers reject it over plain HTTP."""
@@ -529,16 +539,16 @@ class AccessService(Service):
         return listens_only_locally and person.role >= Role.OPERATOR
 
     def explain_why_not_save(self, person: Person, request: web.Request) -> str:
-        """Return why somebody may not save clusters and receivers; "" if they may."""
+        """Return why somebody may not save clusters, receivers and rules; "" if they may."""
         if person.via == "none":
             if not self.may_add_clusters(person) or not is_direct_and_local(request):
                 return "Without sign-in, saving only works if zkdash listens on localhost, and without a proxy."
             if self._config().saved.is_writable and not person.runs_zkdash:
                 return "Without sign-in, only the user who runs zkdash can save. To let others, run zkdash setup."
         elif person.via == "token":
-            return "Tokens can't save clusters or receivers. Sign in, or use the configuration file."
+            return "Tokens can't save clusters, receivers or rules. Sign in, or use the configuration file."
         elif not person.is_admin or not person.permissions.sees_everything:  # a second name would escape a denial
-            return "Only admins of all clusters, without any denial, can save clusters and receivers."
+            return "Only admins of all clusters, without any denial, can save clusters, receivers and rules."
         return self._config().saved.off_reason
 
     def is_still_valid(self, person: Person) -> bool:
@@ -556,7 +566,7 @@ class AccessService(Service):
             current_person = None if token is None else self._get_token_owner(token)
         else:
             session = self.sessions.get(person.session)
-            if session is None or not self._is_session_valid(session):
+            if session is None or not self.is_session_valid(session):
                 return False
             current_person = self.get_session_owner(session)
         return current_person is not None and current_person.permissions == person.permissions
@@ -567,7 +577,7 @@ class AccessService(Service):
         permissions = NO_PERMISSIONS if groups is None else self.permissions(session.who, groups)
         return Person(permissions, session.who, groups or (), session.via, session.id)
 
-    def _is_session_valid(self, session: Session) -> bool:
+    def is_session_valid(self, session: Session) -> bool:
         """Return whether a session is still valid: not expired or idle too long, same password and sign-in method."""
         now = now_ms()
         return (
@@ -755,7 +765,7 @@ class AccessService(Service):
             await self.people.refresh()
 
     async def _end_invalid_sessions(self) -> None:
-        invalid = [session for session in self.sessions.list_entries() if not self._is_session_valid(session)]
+        invalid = [session for session in self.sessions.list_entries() if not self.is_session_valid(session)]
         if invalid and not self._store.is_sqlite:
             # They may be in use at another replica, or it may have read a newer users file.
             invalid = await self.sessions.select_ended_everywhere(invalid, self.config.idle_s)

@@ -254,6 +254,8 @@ def _find_name(users: dict[str, User], name: str, *, ignore_case: bool = True) -
 
 def _explain_url(url: str, listen: str) -> None:
     say(f"Colleagues will open {url}")
+    if hosts := [host for host, _port in parse_listen(listen) if host in ("0.0.0.0", "::")]:  # noqa: S104 - a comparison
+        say(f"zkdash will listen on all addresses of this machine ({hosts[0]}), with sign-in.")
     doubts = [setup_address.describe_unreachable_host(setup_address.get_host(url))]
     doubts.append(setup_address.describe_other_port(url, parse_listen(listen)))
     if any(doubts):
@@ -308,10 +310,12 @@ def _report_links(owner: str, titles: list[str], url: str) -> None:
 
 
 def _report_next_steps(current: _Current, url: str, *, needs_restart: bool) -> None:
-    installation = current.installation
     steps = [_describe_restart(current) if needs_restart else "If zkdash doesn't ask for a sign-in yet, restart it."]
     steps.append(f"Sign in at {url}")
-    steps.append(f"Add a colleague: {installation.format_command('user', 'add', 'NAME')}")
+    if current.has_grants or current.web.save_in_browser == "no":
+        steps.append(f"Add a colleague: {current.installation.format_command('user', 'add', 'NAME')}")
+    else:
+        steps.append(f"Add colleagues at {url}/account/everybody")
     say("\nNext:")
     for number, step in enumerate(steps, 1):
         say(f"  {number}. {step}")

@@ -21,9 +21,14 @@ HELP_BY_ACTION = {
     "add": "add a user; asks for the password, or reads it from standard input",
     "password": "change a user's password and end their sessions",
     "groups": "set a user's groups",
-    "role": "set a user's role, after zkdash setup",
+    "role": "set or print a user's role, after zkdash setup",
     "remove": "remove a user, their sessions, tokens and share links",
     "list": "list all users",
+}
+_ROLE_WORDS = {
+    "viewer": "is a viewer, and can't acknowledge or silence alerts. zkdash user role changes that.",
+    "operator": "is an operator.",
+    "admin": "is an admin.",
 }
 _PASSWORD_RETRIES = 2
 
@@ -37,8 +42,10 @@ def parser() -> Parser:
             command.add_argument("name", metavar="NAME", help="the user's name")
         if action in ("add", "groups"):
             command.add_argument("--groups", default="", help="such as ops,devs, or '' for none")
+        if action == "add":
+            command.add_argument("--role", choices=people.ROLES, default="viewer", help="after zkdash setup")
         if action == "role":
-            command.add_argument("role", choices=people.ROLES, help="what the user may do")
+            command.add_argument("role", nargs="?", choices=people.ROLES, help="without it, print the user's role")
         add_config_option(command, "the configuration whose [access] users_file is changed")
         command.add_argument("--file", type=Path, metavar="FILE", help="the users file to change")
         command.add_argument("--store", metavar="URL", help="after zkdash setup: the database, if zkdash has --store")
@@ -56,10 +63,15 @@ def run(options: argparse.Namespace) -> int:
         _check_grants(document, options, has_sign_in_file=sign_in_file is not None)
     try:
         with acting_as_owner_of(sign_in_file.parent) if sign_in_file else nullcontext():
-            _run_action(path, options)
+            _run_action(path, options, has_roles=document is not None and _has_only_grants_of_setup(document))
     except OSError as error:
         raise StartError(f"{path}: {error.strerror or error}") from None
     return 0
+
+
+def _has_only_grants_of_setup(document: Document) -> bool:
+    names = {section.removeprefix(GRANT_PREFIX) for section in document.list_sections(GRANT_PREFIX)}
+    return names == {grant.name for grant in people.SETUP_GRANTS}
 
 
 def _check_grants(document: Document, options: argparse.Namespace, *, has_sign_in_file: bool) -> None:
@@ -70,16 +82,24 @@ def _check_grants(document: Document, options: argparse.Namespace, *, has_sign_i
         if options.name.casefold() in map(str.casefold, named_admins):
             raise StartError(f"[{people.ADMINS}] makes anybody called {options.name} an admin. {remedy}")
 
-    if options.action == "role" and (group := GROUP_BY_ROLE.get(options.role)):
+    if options.action in ("add", "role") and (group := GROUP_BY_ROLE.get(options.role)):
         lines = [document.section(section).get("groups") or "" for section in document.list_sections(GRANT_PREFIX)]
         if not any(group in values.words(line) for line in lines):
             advice = remedy if has_sign_in_file else f"Add a [grant:NAME] with groups = {group}"
             raise StartError(f"no grant gives this role. {advice}")
 
 
-def _run_action(path: Path, options: argparse.Namespace) -> None:
+def _run_action(path: Path, options: argparse.Namespace, *, has_roles: bool) -> None:
+    """With `has_roles`, the users file says which role somebody has."""
     if options.action == "list":
         _print_users(people.load_users(path))
+        return
+
+    if options.action == "role" and options.role is None:
+        role = people.get_role(_find_user(people.load_users(path), options.name))
+        sys.stdout.write(f"{role}\n")
+        if not has_roles:
+            sys.stderr.write("zkdash: your own grants may give another role: the page Users lists them\n")
         return
 
     password_hash = ""
@@ -90,6 +110,8 @@ def _run_action(path: Path, options: argparse.Namespace) -> None:
         had_admin = "admin" in map(people.get_role, users.values())
         confirmation = _change_users(users, options, password_hash)
     say(f"{confirmation} in {path}.")
+    if has_roles and options.action == "add":
+        say(f"{options.name} {_ROLE_WORDS[options.role]}")
     if had_admin and "admin" not in map(people.get_role, users.values()):
         sys.stderr.write("zkdash: that was the last admin. To get one, run: zkdash user role NAME admin\n")
 
@@ -109,7 +131,8 @@ def _change_users(users: dict[str, User], options: argparse.Namespace, password_
 
     if options.action == "add":
         _check_name_is_free(users, options.name)
-        users[options.name] = User(options.name, password_hash, _parse_groups(options.groups))
+        user = User(options.name, password_hash, _parse_groups(options.groups))
+        users[options.name] = people.with_role(user, options.role)
         return f"Created user {options.name}"
 
     user = _find_user(users, options.name)

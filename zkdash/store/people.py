@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from itertools import count
 from typing import NamedTuple
 
-from sqlalchemy import Column, ColumnElement, delete, func, or_, select, text, update
+from sqlalchemy import Column, ColumnElement, case, delete, func, or_, select, text, update
 
 from zkdash.store.access import find_spellings, revoke_share
 from zkdash.store.queries import Upsert, fetch, save
@@ -163,3 +163,12 @@ async def find_refusals(connection: Connection, normalize: Callable[[str], str])
         if at > refused_at_by_name.get(normalize(name), at):
             del refused_at_by_name[normalize(name)]
     return refused_at_by_name
+
+
+async def find_last_sign_ins(connection: Connection, normalize: Callable[[str], str]) -> dict[str, int]:
+    """Return when each user last signed in (UTC ms), as far as the audit log goes; 0 if they were added since."""
+    is_addition = audit.c.action == "person-add"
+    name, last_id = case((is_addition, audit.c.what), else_=audit.c.who), func.max(audit.c.id)
+    last_ids = select(last_id).where(is_addition | (audit.c.action == "sign-in")).group_by(name)
+    query = select(name, case((is_addition, 0), else_=audit.c.at)).where(audit.c.id.in_(last_ids)).order_by(audit.c.id)
+    return {normalize(name): at for name, at in await connection.execute(query)}

@@ -14,6 +14,7 @@ from tests.support.fakes.broken_store import away
 from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, switch_provider
 from tests.support.services.stores import sqlite_store
 from tests.support.website.browsers import Visitor, come_from_provider, come_through_proxy, come_with_password
+from tests.support.website.html import Page
 from tests.support.website.signed import LOOPBACK, actions, by_password, user
 from tests.support.website.site import Site, close_code, config_of, running_site
 from tests.support.website.team_views import team_form
@@ -81,7 +82,11 @@ async def test_removal_ends_everything_but_the_views_taken_over(
     assert [await reader.status(each) for each in (link, dropped)] == [410, 410]
     assert [await reader.status(f"{kept}/clusters/{name}") for name in CLUSTERS] == [200, 404, 404]
     assert (await root.status(), await own_script.status(), await reader.status(own_link)) == (200, 200, 200)
-    assert await root.status("/account/remove?user=leo") == 404
+    if method == "oidc":  # nothing else says that leo exists
+        assert await root.status("/account/remove?user=leo") == 404
+    else:
+        nothing = "ends 0 sessions, revokes 0 API tokens and 0 share links, and deletes 0 saved views"
+        assert nothing in Page(await root.text("/account/remove?user=leo")).line
     assert ("person-remove", "root", "leo") in await actions(site)
 
 

@@ -13,8 +13,10 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
+from zkdash.config.access import GROUP_BY_ROLE
 from zkdash.features.account.roles import group_by_role
 from zkdash.features.account.sign_in import finish_sign_out
+from zkdash.features.account.users_file import explain_why_no_passwords
 from zkdash.web.components.name_changes import NameChanges, read_cluster_to_confirm
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -35,7 +37,7 @@ BROWSER_SIGN_IN_METHODS = ("basic", "proxy", "oidc")
 
 async def show_account(request: web.Request) -> web.Response:
     """GET /account"""
-    return _render_account(request, require_account(request))
+    return render_account(request, require_account(request))
 
 
 async def show_locale_settings(request: web.Request) -> web.Response:
@@ -45,15 +47,15 @@ async def show_locale_settings(request: web.Request) -> web.Response:
     return render(request, "account/locale.html", of=return_url)
 
 
-def _render_account(request: web.Request, person: Person, **overrides: Any) -> web.Response:
+def render_account(request: web.Request, person: Person, **overrides: Any) -> web.Response:
     access = request.app[ZKDASH].access
     cluster_names = visible_to(request).clusters.names()
-    context: dict[str, Any] = {"typed": {}, "problems": {}, "secret": "", "status": 200} | overrides
+    context: dict[str, Any] = {"typed": {}, "problems": {}, "password_problems": {}, "secret": "", "status": 200}
     return render(
         request,
         "account/page.html",
         person=person,
-        groups=list_group_names(person.groups),
+        groups=[name for name in list_group_names(person.groups) if name not in GROUP_BY_ROLE.values()],
         sessions=access.sessions.list_entries(person.name) if person.via != "proxy" else [],
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
@@ -62,7 +64,8 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         has_sign_out_url=bool(access.config.sign_out_url),
         lifetimes=_list_token_lifetimes(access),
         name_changes=NameChanges(request),
-        **context,
+        may_change_password=not explain_why_no_passwords(request.app[ZKDASH].config),
+        **context | overrides,
     )
 
 
@@ -112,7 +115,7 @@ async def create_token(request: web.Request) -> web.Response:
     if len(access.tokens.list_entries(person.name)) >= MAX_TOKENS_PER_PERSON:
         problems["name"] = f"You already have {MAX_TOKENS_PER_PERSON} tokens. Revoke one first."
     if problems or role is None:
-        return _render_account(request, person, typed=form, problems=problems, status=400)
+        return render_account(request, person, typed=form, problems=problems, status=400)
 
     token, secret = await access.tokens.make(
         name=name,
@@ -129,7 +132,7 @@ async def create_token(request: web.Request) -> web.Response:
     if token.unmask:
         details["unmask"] = "1"
     await write_audit_entry(request, "token-create", token.name, **details)
-    return _render_account(request, person, secret=secret)
+    return render_account(request, person, secret=secret)
 
 
 def _parse_role_held_by(person: Person, role_name: str) -> Role | None:

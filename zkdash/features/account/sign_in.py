@@ -114,10 +114,10 @@ async def sign_in(request: web.Request) -> web.Response:
     if signed_in is None:
         return _render_sign_in(request, next_url, status=403, problem=WRONG_CREDENTIALS, user=form["user"])
     _, secret = signed_in
-    return _redirect_with_session_cookie(request, secret, next_url)
+    return redirect_with_session_cookie(request, secret, next_url)
 
 
-def _redirect_with_session_cookie(request: web.Request, secret: str, next_url: str) -> web.Response:
+def redirect_with_session_cookie(request: web.Request, secret: str, next_url: str) -> web.Response:
     """Set the cookie of the new session, and redirect to the originally requested page."""
     access = request.app[ZKDASH].access
     response = web.Response(status=303, headers={"Location": next_url})
@@ -250,7 +250,7 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
         access.throttle.trust(access.config.normalize(identity.name), address)
         try:
             _, secret = await sign_in_with_provider(access, provider, identity, request)
-            response = _redirect_with_session_cookie(request, secret, next_url)
+            response = redirect_with_session_cookie(request, secret, next_url)
         except StoreUnavailable as error:
             _log_refusal(request, error)
             response = _render_sign_in(request, next_url, status=503, problem=NAME_NOT_SAVED)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from zkdash.access.permissions import RequiredRole
 from zkdash.context import App
-from zkdash.features.account import api, audit, pages, sign_in, users
+from zkdash.features.account import api, audit, own_password, pages, sign_in, user_changes, user_list, users, users_file
 from zkdash.web.core import menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.team_view import TeamViewPart
@@ -16,9 +18,15 @@ def setup(app: App) -> None:
     site.add_action("/sign-in", sign_in.sign_in, RequiredRole.NOTHING)
     site.add_resource("/sign-in/start", sign_in.start_oidc_sign_in, RequiredRole.NOTHING)
     site.add_resource("/sign-in/callback", sign_in.finish_oidc_sign_in, RequiredRole.NOTHING)
+    site.provide(users_file.TURN, asyncio.Lock())
+    site.add_page("/sign-in/password", own_password.show_link_form, RequiredRole.NOTHING)
+    site.add_action("/sign-in/password", own_password.submit_link_form, RequiredRole.NOTHING)
+    site.add_action("/account/password", own_password.change_password, RequiredRole.VIEWER)
     site.add_action("/sign-out", sign_in.sign_out, RequiredRole.NOTHING)
     site.add_page("/account", pages.show_account)
-    site.add_page("/account/everybody", users.show_all_sessions_and_tokens, RequiredRole.ADMIN)
+    site.add_page("/account/everybody", user_list.show_users, RequiredRole.ADMIN)
+    site.add_action("/account/everybody", user_changes.submit_change, RequiredRole.ADMIN)
+    site.add_action("/account/everybody/sessions/end", users.end_sessions, RequiredRole.ADMIN)
     site.add_page("/account/remove", users.show_removal, RequiredRole.ADMIN)
     site.add_action("/account/remove", users.remove_person, RequiredRole.ADMIN)
     site.add_action("/account/tokens/{id}/reassign", users.reassign_token, RequiredRole.ADMIN)
@@ -48,7 +56,7 @@ def setup(app: App) -> None:
             text="Your account",
             href="/account",
             shortcut="g y",
-            search_terms="who am i role sign out sessions tokens",
+            search_terms="who am i role change password sign out sessions tokens",
         ),
     )
     menus.add(
@@ -60,6 +68,6 @@ def setup(app: App) -> None:
             key="everybody",
             text="Users",
             href="/account/everybody",
-            search_terms="all sessions and tokens people remove leaver",
+            search_terms="all sessions and tokens people add invite roles reset remove leaver",
         ),
     )

@@ -191,7 +191,11 @@ def to_acknowledged_flash(clusters: Sequence[str]) -> str:
 
 def redirect(address: str, flash_key: str) -> web.Response:
     """Redirect from a form to the page with its result (303, so that a reload doesn't repeat it)."""
-    response = web.Response(status=303, headers={"Location": address})
+    return add_flash(web.Response(status=303, headers={"Location": address}), flash_key)
+
+
+def add_flash(response: web.Response, flash_key: str) -> web.Response:
+    """Let the next page show the message about an action."""
     response.set_cookie(
         FLASH_COOKIE, flash_key, max_age=FLASH_TTL_S, path=url_for("/"), httponly=True, samesite="Strict"
     )

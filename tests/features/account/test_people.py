@@ -1,0 +1,159 @@
+"""After zkdash setup, admins change people and rules in the browser, and nobody else does."""
+
+from __future__ import annotations
+
+import html
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.support.processes.team import PASSWORD, running_team
+from tests.support.website.team_views import team_form
+from zkdash.access.password_links import LIFETIME_S, is_valid_link, make_link
+from zkdash.config.access import ARGON2_HASH, User
+
+USERS = "/account/everybody"
+HEAP_OFF = {"cluster-0": "*", "state-0": "off", "action": "save"}
+
+
+@pytest.fixture(scope="module")
+def team(tmp_path_factory):
+    with running_team(tmp_path_factory.mktemp("team")) as running:
+        yield running
+
+
+def change(sender, user, action, role=""):
+    return sender.post(USERS, {"user": user, "action": action, "role": role})
+
+
+def test_link_looks_like_a_hash_and_ends():
+    link = make_link(now=0)
+    user = User("bob", link.hash)
+
+    assert ARGON2_HASH.fullmatch(link.hash)
+    assert link.secret not in link.hash
+    assert is_valid_link(user, link.secret, now=LIFETIME_S * 1000 - 1)
+    assert not is_valid_link(user, link.secret, now=LIFETIME_S * 1000)
+    assert not is_valid_link(user, link.hash.rpartition("$")[2], now=0)
+
+
+def test_link_works_once_and_its_secret_is_nowhere(team):
+    older = team.read_link(change(team.ada, "bob", "add", "operator"))
+    assert "Never" in team.ada.get(USERS).text.partition(">bob<")[2].partition("</tr>")[0]
+    link = team.read_link(change(team.ada, "bob", "reset"))
+    page, _, secret = link.partition("#")
+    bob = team.visitor()
+
+    assert bob.get(page).text.replace("bob", "x") == bob.get(page.replace("bob", "zed")).text.replace("zed", "x")
+    assert team.choose_password(bob, older).status == 400
+    assert team.choose_password(bob, link, "short").status == 400
+    assert team.choose_password(bob, link).status == 303
+    assert "Operator" in bob.get("/account").text
+    assert "no longer works" in team.choose_password(team.visitor(), link).text
+    assert not [file for file in team.folder.rglob("*") if file.is_file() and secret.encode() in file.read_bytes()]
+    assert all(words in team.ada.get("/audit?who=").text for words in ("added a person</td>", "reset a password</td>"))
+
+
+def test_own_password_needs_the_current_one_and_ends_other_sessions(team):
+    eve = team.invite("eve", "viewer")
+    other, script = team.sign_in("eve"), team.create_token(eve, "viewer")
+    typed = {"password": "another password", "again": "another password"}
+
+    assert "current password" in eve.post("/account/password", typed | {"current": "wrong"}).text
+    assert eve.post("/account/password", typed | {"current": PASSWORD}).status == 303
+    assert [each.get("/api/v1/clusters").status for each in (eve, other, script)] == [200, 401, 200]
+
+    team.ada.post(USERS, {"user": "eve", "action": "reset", "revoke_tokens": "1"})
+    assert [each.get("/api/v1/clusters").status for each in (eve, script)] == [401, 401]
+
+
+def test_role_and_removal_apply_at_once_and_a_name_passes_nothing_on(team):
+    dan = team.invite("dan", "operator")
+    script = team.create_token(dan, "operator")
+    view = re.search(r"/s/[\w-]{20,}", dan.post("/shares", team_form("prod")).text)[0] + "/clusters/prod"
+
+    assert "will stop working" in change(team.ada, "dan", "role", "viewer").text
+    assert team.visitor().get(view).status == 200
+    change(team.ada, "dan", "role-anyway", "viewer")
+    assert "dan is now a viewer" in team.ada.get(USERS).text
+    assert [each.get("/alerts/maintenance/new").status for each in (dan, script)] == [403, 403]
+    assert team.visitor().get(view).status == 410
+
+    lines = team.users_file.read_text().splitlines(keepends=True)
+    team.users_file.write_text("".join(line for line in lines if not line.startswith("dan:")))
+    new_dan = team.invite("dan", "operator")
+    assert (script.get("/api/v1/clusters").status, team.visitor().get(view).status) == (401, 410)
+
+    assert team.ada.post("/account/remove", {"user": "dan"}).status == 303
+    assert "dan:" not in team.users_file.read_text()
+    assert new_dan.get("/api/v1/clusters").status == 401
+
+
+def test_admin_remains_when_two_demote_each_other(team):
+    assert [change(team.ada, "ADA", action, "viewer").status for action in ("role", "reset")] == [409, 409]
+    one, two = team.invite("one", "admin"), team.invite("two", "admin")
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(change, (one, two), ("two", "one"), ["role"] * 2, ["operator"] * 2))
+
+    assert sorted(each.get("/audit").status for each in (one, two)) == [200, 403]
+
+
+@pytest.mark.parametrize("name", ["ADA", "a:b", "*", "a\nb", "x" * 101])
+def test_bad_name_is_refused_and_stays_in_the_form(team, name):
+    answer = change(team.ada, name, "add", "admin")
+    assert answer.status == 400
+    assert f'value="{html.escape(name)}"' in answer.text
+
+
+def test_damaged_users_file_is_not_overwritten(team):
+    intact = team.users_file.read_text()
+    team.users_file.write_text(f"{intact}half a line\n")
+    try:
+        assert change(team.ada, "new", "add", "viewer").status == 409
+        assert team.users_file.read_text() == f"{intact}half a line\n"
+    finally:
+        team.users_file.write_text(intact)
+
+
+def test_only_an_admin_in_a_browser_saves(team):
+    operator, viewer = team.invite("olga", "operator"), team.invite("vic", "viewer")
+    view = re.search(r"/s/[\w-]{20,}", team.ada.post("/shares", team_form("prod")).text)[0]
+    stamp = re.search(r'name="stamp" value="(\w+)"', team.ada.get("/alerts/rules/heap").text)[1]
+    forms = {
+        USERS: {"user": "vic", "action": "role", "role": "admin"},
+        "/alerts/rules/heap": HEAP_OFF | {"stamp": stamp},
+        "/alerts/znode-rule": {"name": "a", "path": "/a", "kind": "exists", "clusters": "prod"},
+        "/alerts/heartbeat": {"url": "http://127.0.0.1:1/beat"},
+    }
+    before = team.users_file.read_text(), team.saved_file.read_text()
+    from_other_site = {"Origin": "https://other.example", "Content-Type": "application/x-www-form-urlencoded"}
+    script = team.create_token(team.ada, "admin")
+
+    for path, form in forms.items():
+        assert [each.post(path, form).status for each in (operator, viewer, script)] == [403] * 3, path
+        assert team.visitor().post(view + path, form).status in (403, 404, 405), path
+        assert team.ada.send("POST", path, from_other_site, b"action=save").status == 403, path
+    assert "Edit</span>" not in operator.get("/alerts/rules").text
+    assert (team.users_file.read_text(), team.saved_file.read_text()) == before
+
+    assert [team.ada.post(path, form).status for path, form in forms.items()] == [303] * 4
+    audit_log = team.ada.get("/audit").text
+    assert all(text in audit_log for text in ("heap: off", "rule:a", "heartbeat_url", "role: admin"))
+    assert "/beat" not in audit_log + team.ada.get("/alerts/receivers").text
+    assert "since you opened it" in team.ada.post("/alerts/rules/heap", forms["/alerts/rules/heap"]).text
+
+
+def test_own_grants_make_people_read_only_and_a_limited_admin_saves_nothing(team):
+    lim = team.invite("lim", "viewer")
+    team.reload("[grant:pay]\nusers = lim\nrole = admin\nclusters = prod\n")
+    try:
+        page = team.ada.get(USERS).text
+        assert "Add a person" not in page
+        assert re.search(r"(?s)>lim<.*?Admin in part.*?Admin on prod.*?zkdash.conf:\d+ <code>\[grant:pay]", page)
+        assert change(team.ada, "lim", "reset").status == 403
+        assert [lim.post(path, {}).status for path in (USERS, "/alerts/rules/heap", "/alerts/heartbeat")] == [403] * 3
+        assert "Change password" in lim.get("/account").text
+    finally:
+        team.reload("")

@@ -16,13 +16,13 @@ from tests.support.builders.config import Configured
 from tests.support.fakes.bus import Bus
 from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
+from zkdash.apps.rule_preview import build_rule_preview
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, check_znodes, to_subtree
 from zkdash.common.events import Cause, Observation, Severity
 from zkdash.common.path_aliases import PathAliases, redact_subject
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
-from zkdash.features.apps.pages import build_rule_preview
 from zkdash.rules.engine import FiringRule, RuleLog
 from zkdash.rules.firing import PendingRule
 from zkdash.zookeeper import HUGE_LIST

@@ -396,11 +396,13 @@ VIEWS = {
         first=("/alerts/rules", "No clusters configured"),
         connecting="a first try to connect is no incident",
         empty=("/alerts/rules?q=zzz", "No matches"),
-        partly=("/alerts/rules", "No rules are firing"),
-        lost=("/alerts/rules", "Firing"),
+        partly=("/alerts/rules", "Firing 0"),
+        lost=("/alerts/rules", "Never connected Firing"),
         large=ONE_THING,
         error=("/alerts/rules?q=%FF", "A parameter isn't valid UTF-8"),
     ),
+    "/alerts/rules/{rule}": plain("/alerts/rules/heap", error="test_team.py fills it in", live=False),
+    "/alerts/znode-rule": plain("/alerts/znode-rule", error="test_team.py fills it in", live=False),
     "/alerts/receivers": plain(
         "/alerts/receivers",
         first=("/alerts/receivers", "No receivers configured"),
@@ -527,6 +529,7 @@ VIEWS = {
         error=("/audit?from=zzz", "is not a time like"),
     ),
     "/sign-in": plain("/sign-in", error="test_keyboard_signed_in.py types a wrong password", live=False),
+    "/sign-in/password": plain("/sign-in/password?user=vera", error="test_team.py fills it in", live=False),
     "/account": plain(
         "/account",
         first=("/account", "You don't have access to any cluster yet"),
@@ -535,7 +538,7 @@ VIEWS = {
     ),
     "/account/everybody": plain(
         "/account/everybody",
-        empty=("/account/everybody", "No tokens yet"),
+        empty=("/account/everybody", "2 people"),
         partly=("/account/everybody", "This requires the admin role on all clusters; yours is viewer."),
     ),
     "/account/remove": plain(

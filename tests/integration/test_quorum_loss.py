@@ -68,8 +68,11 @@ def test_pager_that_asks_gets_one_early_page_and_one_recovery(
 def read_promise(dash: ZkDashProcess, rule: str) -> tuple[set[str], str]:
     """Return the receivers that Rules names on a rule's line, and the note beside them."""
     row = dash.get("/alerts/rules").text.partition(f'id="rule-{rule}"')[2].partition("</summary>")[0]
-    names, _, note = row.partition("Notifies </span>")[2].partition('<span class="rule__note">')
-    return set(re.findall(r"\w+", names.partition("<")[0])), " ".join(note.partition("<")[0].split())
+    cell = row.partition("Notifies </span>")[2].partition('<span class="rule__fired')[0]
+    names, _, note = cell.partition('<span class="rule__note">')
+    return set(
+        re.findall(r"\w+", names.partition("<")[0])
+    ), f"{names.rpartition(';')[2].strip()} {note.partition('<')[0]}"
 
 
 def test_rules_page_says_what_each_choice_of_the_form_gets(
@@ -108,5 +111,5 @@ def test_rules_page_says_what_each_choice_of_the_form_gets(
 
     assert {rule: list_notified(rule) for rule in promised} == promised
     assert list_told_of_no_quorum() == promised_no_quorum == set(sinks)
-    assert note == "lost only once the session is LOST"
+    assert note == "lost once LOST"
     assert [message["state"] for message in read("lost")] == ["LOST"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
@@ -11,6 +12,7 @@ from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, DeliverySt
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.priority import in_slices
+from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types
 from zkdash.store import Store, schema
 from zkdash.store import deliveries as delivery_rows
@@ -104,13 +106,23 @@ class AlertQueries:
             incident_rows.find_page,
             filters,
             limit,
-            clusters_on_same_ensemble=self.names.clusters_on_same_ensemble,
-            find_shared_rows=self.names.log().find_shared_rows,
-            single_cluster_rules=[rule for rule in incident_types() if is_about_one_cluster(rule)],
+            sharing=self._describe_sharing(),
             open_first=open_first,
         )
         rows.sort(key=lambda row: (open_first and row["resolved_at"] is None, row["id"]), reverse=True)
         return [_assign_to_matching_cluster(from_row(Incident, row), filters, self.names) for row in rows[:limit]]
+
+    async def count_fired(self, since: int, within: Collection[str] | None) -> Counter[tuple[str, str]]:
+        """Count the incidents that have opened since then, by rule and by the name of their znode rule, if any."""
+        sharing = self._describe_sharing()
+        return await self._store.read(incident_rows.count_opened_since, since, within, sharing, ZNODE_RULE)
+
+    def _describe_sharing(self) -> incident_rows.Sharing:
+        single_cluster_rules = [rule for rule in incident_types() if is_about_one_cluster(rule)]
+        names = self.names
+        return incident_rows.Sharing(
+            names.clusters_on_same_ensemble, names.log().find_shared_rows, single_cluster_rules
+        )
 
     async def incident(self, incident_id: int) -> Incident | None:
         incidents = await self._read_incidents(incident_rows.find_by_ids, [incident_id])

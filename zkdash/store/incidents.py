@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -277,37 +278,58 @@ class IncidentFilter:
     before: int | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class Sharing:
+    """Paths of one ensemble share incidents, but those of `single_cluster_rules` only if all were lost together.
+
+    An open incident goes by today's ensembles, and a resolved one by those of its time.
+    """
+
+    clusters_on_same_ensemble: Callable[[str], Collection[str]]
+    find_shared_rows: Callable[[Collection[str]], Sequence[SharedRows]]
+    single_cluster_rules: Collection[str]
+
+    def affects_any(self, clusters: Collection[str]) -> ColumnElement[bool]:
+        sibling_clusters: set[str] = set()
+        for cluster in clusters:
+            sibling_clusters.update(self.clusters_on_same_ensemble(cluster))
+        sibling_clusters.difference_update(clusters)
+
+        is_own = incidents.c.cluster.in_(clusters)
+        shared_rows = self.find_shared_rows(clusters)
+        if not sibling_clusters and not shared_rows:
+            return is_own
+        is_about_servers = incidents.c.rule.not_in(self.single_cluster_rules) | incidents.c.all_paths
+        is_of_sibling = IS_OPEN & incidents.c.cluster.in_(sibling_clusters)
+        was_of_sibling = ~IS_OPEN & is_shared(shared_rows, start=incidents.c.opened_at, end=incidents.c.resolved_at)
+        return is_own | (is_about_servers & (is_of_sibling | was_of_sibling))
+
+
+async def count_opened_since(
+    connection: Connection, since: int, within: Collection[str] | None, sharing: Sharing, named_rule: str
+) -> Counter[tuple[str, str]]:
+    """Count incidents by rule and name. Only `named_rule` has names: the first word of its subjects."""
+    subject = case((incidents.c.rule == named_rule, incidents.c.subject), else_="").label("name")
+    is_recent = incidents.c.id.in_(select_incident_ids_since(since)) & (incidents.c.opened_at >= since)
+    query = select(incidents.c.rule, subject, func.count()).where(is_recent).group_by(incidents.c.rule, "name")
+    if within is not None:
+        query = query.where(sharing.affects_any(within))
+
+    counts = Counter[tuple[str, str]]()
+    for rule, text, number in await connection.execute(query):
+        counts[rule, text.partition(" ")[0]] += number
+    return counts
+
+
 async def find_page(
     connection: Connection,
     filters: IncidentFilter,
     limit: int,
     *,
-    clusters_on_same_ensemble: Callable[[str], Collection[str]],
-    find_shared_rows: Callable[[Collection[str]], Sequence[SharedRows]],
-    single_cluster_rules: Collection[str],
+    sharing: Sharing,
     open_first: bool,
 ) -> list[Row]:
-    """Return the incidents that match the filter, newest first. With `open_first`, open ones come before resolved ones.
-
-    Clusters on the same ensemble share incidents, but those of `single_cluster_rules` only if all were lost together.
-    An open incident goes by today's ensembles, and a resolved one by those of its time.
-    """
-
-    def affects_any(clusters: Collection[str]) -> ColumnElement[bool]:
-        sibling_clusters: set[str] = set()
-        for cluster in clusters:
-            sibling_clusters.update(clusters_on_same_ensemble(cluster))
-        sibling_clusters.difference_update(clusters)
-
-        is_own = incidents.c.cluster.in_(clusters)
-        shared_rows = find_shared_rows(clusters)
-        if not sibling_clusters and not shared_rows:
-            return is_own
-        is_about_servers = incidents.c.rule.not_in(single_cluster_rules) | incidents.c.all_paths
-        is_of_sibling = IS_OPEN & incidents.c.cluster.in_(sibling_clusters)
-        was_of_sibling = ~IS_OPEN & is_shared(shared_rows, start=incidents.c.opened_at, end=incidents.c.resolved_at)
-        return is_own | (is_about_servers & (is_of_sibling | was_of_sibling))
-
+    """Return the incidents that match the filter, newest first. With `open_first`, open ones come first."""
     query = select(incidents)
     if filters.rules:
         query = query.where(incidents.c.rule.in_(filters.rules))
@@ -320,9 +342,9 @@ async def find_page(
     if filters.before is not None:
         query = query.where(incidents.c.id < filters.before)
     if filters.clusters:
-        query = query.where(affects_any(filters.clusters))
+        query = query.where(sharing.affects_any(filters.clusters))
     if filters.within is not None:
-        query = query.where(affects_any(filters.within))
+        query = query.where(sharing.affects_any(filters.within))
 
     query = query.order_by(incidents.c.id.desc())
     open_query = query.where(IS_OPEN)  # `since` excludes none of them

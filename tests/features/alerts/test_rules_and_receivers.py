@@ -79,13 +79,18 @@ async def read_row(site: Site, path: str, row_id: str) -> str:
 
 async def read_rule(site: Site, rule_id: str, *, until_tag: str = "details") -> str:
     """Return the text of a rule; with the tag summary, what is shown while it's folded."""
-    pattern = f'<details class="rule" id="{rule_id}".*?</{until_tag}>'
+    pattern = f'<details class="rule[^"]*" id="{rule_id}".*?</{until_tag}>'
     (row,) = re.findall(pattern, await site.text("/alerts/rules"), re.DOTALL)
     return to_words(row)
 
 
 async def read_line(site: Site, rule_id: str) -> str:
-    return await read_rule(site, rule_id, until_tag="summary")
+    return (await read_rule(site, rule_id, until_tag="summary")).removesuffix(" –")
+
+
+async def read_firing(site: Site, rule: str) -> str:
+    pattern = f'id="rule-{rule}".*?<div class="rule__firing">(.*?)</div>'
+    return to_words(re.search(pattern, await site.text("/alerts/rules"), re.DOTALL)[1])
 
 
 def change_routes(site: Site, *routes: AlertConfig) -> None:
@@ -113,39 +118,42 @@ def limit_to(site: Site, cluster: str, path: str = "/") -> None:
 async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(shared_site: Site) -> None:
     row = await read_rule(shared_site, "rule-average-latency")
 
-    assert "> 777 ms in zqrival default: > 100 ms, critical > 1,000 ms for 1 min Notifies pager, zqchat" in row
+    assert "Warning > 100 ms Critical > 1,000 ms for 1 min Notifies zqchat; pager if critical" in row
+    assert "zqrival Warning > 777 ms" in row
     assert "pager critical only, 2 of 3 clusters" in row
     assert "zqchat warning only, 1 of 3 clusters" in row
     assert "> 100 ms/s for 1 min" in await read_line(shared_site, "rule-fsync")
     assert "< 21 days" in await read_line(shared_site, "rule-certificate")
     line = await read_line(shared_site, "rule-znode-lease")
-    assert line == "lease Missing for 30 s: /private/lease custom rule Notifies pager"
+    assert line == "lease /private/lease in acme Critical Missing for 30 s Notifies pager"
 
 
 @READS
-async def test_rules_are_listed_as_changed_and_by_receiver(shared_site: Site) -> None:
+async def test_rules_are_listed_by_topic_and_filtered_by_state(shared_site: Site) -> None:
+    async def list_shown(query: str) -> list[str]:
+        return re.findall('id="rule-([^"]+)" data-find="[^"]*">', await shared_site.text(f"/alerts/rules?{query}"))
+
     platform = shared_site.platform
     platform.config = replace(platform.config, alerting=AlertingConfig(suspended_for_s=0))
-    page = await shared_site.text("/alerts/rules")
 
-    changed = re.findall('id="changed-(?!title)([^"]+)"', page)
-    assert changed == ["suspended", "average-latency", "heap", "znode-zqjobs", "znode-lease"]
-    assert "No delay default: for 5 s" in await read_line(shared_site, "changed-suspended")
-    assert 'id="firing' not in page
-    groups = list(map(to_words, re.findall('<details class="rule-group".*?</summary>', page, re.DOTALL)))
-    ends = [re.search("(Notifies .*|Off)$", group)[1] for group in groups]
-    assert ends == ["Notifies pager, zqchat", "Notifies pager", "Notifies zqchat", "Notifies Nobody", "Off"]
-    assert "none critical" in groups[3]
+    assert (await list_shown(""))[0] == "lost"
+    assert (await read_line(shared_site, "rule-lost")).startswith("LOST ")
+    assert await list_shown("state=changed") == ["average-latency", "suspended", "heap"]
+    assert await list_shown("state=changed&q=latency") == ["average-latency"]
+    assert await list_shown("state=firing") == []
+    assert "Default: for 5 s." in await read_rule(shared_site, "rule-suspended")
 
 
-@READS
-async def test_filter_unfolds_the_groups_of_its_matches(shared_site: Site) -> None:
-    assert not re.search("<details[^>]* open>", await shared_site.text("/alerts/rules"))
+async def test_alerts_are_counted_by_rule_and_name_for_those_who_see_them(site: Site) -> None:
+    for cluster in ("acme", "zqrival"):
+        await fire(site, cluster, "heap", Severity.WARNING)
+    await fire(site, "acme", "znode", Severity.CRITICAL, "lease /private/lease")
 
-    page = await shared_site.text("/alerts/rules?q=changed+latency")
-
-    assert re.findall('id="(rule-[^"]+)" data-find="[^"]*">', page) == ["rule-average-latency"]
-    assert all(group.endswith(" open") for group in re.findall('<details class="rule-group"[^>]*', page))
+    assert "Fired 2 in 30 d" in await read_line(site, "rule-heap")
+    assert "Fired 1 in 30 d" in await read_line(site, "rule-znode-lease")
+    assert "Fired" not in await read_line(site, "rule-znode-zqjobs")
+    limit_to(site, "acme")
+    assert "Fired 1 in 30 d" in await read_line(site, "rule-heap")
 
 
 @READS
@@ -154,14 +162,13 @@ async def test_route_that_only_gets_recoveries_does_not_count_as_notified(shared
 
     assert (await read_line(shared_site, "rule-lost")).endswith("Nobody")
     assert (await read_rule(shared_site, "rule-lost")).endswith("after when resolved")
-    assert "No rules are firing after gets recoveries from lost" in to_words(await shared_site.text("/alerts/rules"))
 
 
 @pytest.mark.parametrize(
     ("on", "end_of_line"),
     [
-        ("LOST RECOVERED", "Notifies hook once the session is LOST"),
-        ("lost", "Notifies hook once the session is LOST"),
+        ("LOST RECOVERED", "Notifies hook once LOST"),
+        ("lost", "Notifies hook once LOST"),
         ("LOST no-leader", "Notifies hook"),
         ("LOST CRITICAL RECOVERED", "Notifies hook"),
         ("*", "Notifies hook"),
@@ -179,17 +186,11 @@ async def test_lost_quorum_notifies_the_receivers_of_lost_sessions(
 
 
 @READS
-async def test_only_receiver_has_a_sentence_and_groups_begin_with_what_matters(shared_site: Site) -> None:
+async def test_only_receiver_has_a_sentence_if_it_misses_critical_alerts(shared_site: Site) -> None:
     change_routes(shared_site, route("http://hook.example", "hook", on=frozenset({"LOST", "RECOVERED"})))
     page = await shared_site.text("/alerts/rules")
 
     assert "hook is notified when any cluster is LOST, and when it's back" in " ".join(Page(page).text.split())
-    sent, unsent, _off = map(to_words, re.findall('<details class="rule-group".*?</summary>', page, re.DOTALL))
-    assert sent == (
-        "5 rules No quorum or down, unreachable, no response, never connected, session replaced "
-        "Notifies hook once the session is LOST"
-    )
-    assert unsent.endswith("Server down, data loss, sync timeout, multiple leaders… Notifies Nobody")
 
     limit_to(shared_site, "acme")
     assert not re.search("is notified when|Send critical", await shared_site.text("/alerts/rules"))
@@ -200,8 +201,8 @@ async def test_lost_quorum_that_fires_before_the_session_is_lost_names_who_will_
     await fire(site, "shop", "no-leader", Severity.CRITICAL)
     await fire(site, "shop", "server-down", Severity.WARNING, "zk:2182")
 
-    assert (await read_line(site, "firing-no-leader")).endswith("Notifies hook once the session is LOST")
-    assert (await read_line(site, "firing-server-down")).endswith("Nobody")
+    assert (await read_firing(site, "no-leader")).endswith("Notifies now: hook once LOST")
+    assert (await read_firing(site, "server-down")).endswith("Nobody")
 
 
 async def test_route_of_another_path_gets_alerts_about_the_shared_servers(site: Site) -> None:
@@ -210,12 +211,12 @@ async def test_route_of_another_path_gets_alerts_about_the_shared_servers(site: 
     await fire(site, "acme", "heap", Severity.WARNING)
 
     assert "Outages in shop would notify nobody" in to_words(await site.text("/alerts/rules"))
-    assert (await read_line(site, "firing-heap")).endswith("Notifies zqchat")
+    assert (await read_firing(site, "heap")).endswith("Notifies now: zqchat")
     assert (await read_rule(site, "rule-heap")).endswith("zqchat 1 of 2 clusters")
     assert (await read_line(site, "rule-znode-lease")).endswith("Nobody")
 
     limit_to(site, "acme")
-    assert (await read_line(site, "firing-heap")).endswith("No receiver that you can see")
+    assert (await read_firing(site, "heap")).endswith("No receiver that you can see")
     assert not re.search("(?i)zqchat|nobody<", await site.text("/alerts/rules"))
 
 
@@ -235,7 +236,7 @@ async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(sh
 @READS
 async def test_znode_rule_says_what_it_can_not_check(shared_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shared_site.platform.znode_rules, "get_unchecked", lambda *_: "/zqlocked is unreadable.")
-    row = await read_rule(shared_site, "changed-znode-lease")
+    row = await read_rule(shared_site, "rule-znode-lease")
     assert row.startswith("lease Partly checked")
     assert "/zqlocked is unreadable." in row
 
@@ -246,8 +247,8 @@ async def test_znode_rule_says_what_it_can_not_check(shared_site: Site, monkeypa
 
 @READS
 async def test_rule_with_several_severities_lists_each(shared_site: Site) -> None:
-    assert "Severity: warning or critical" in await read_rule(shared_site, "rule-app-unavailable")
-    assert "Severity: info or warning" in await read_rule(shared_site, "rule-disk-stall")
+    assert "Warning Critical" in await read_line(shared_site, "rule-app-unavailable")
+    assert "Info Warning" in await read_line(shared_site, "rule-disk-stall")
 
 
 @pytest.mark.main_way
@@ -297,7 +298,7 @@ async def test_heartbeat_is_listed_for_users_who_see_every_cluster(
 
 @READS
 async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(shared_site: Site) -> None:
-    assert re.search("Off in zqrival default: .* Notifies Nobody$", await read_line(shared_site, "rule-heap"))
+    assert re.search("Notifies Nobody – zqrival Off$", await read_line(shared_site, "rule-heap"))
     assert (await read_line(shared_site, "rule-pending-syncs")).endswith("Off")
 
 
@@ -305,16 +306,16 @@ async def test_firing_rule_names_the_routes_of_its_alerts_as_they_are_now(site: 
     servers = tuple(Server(f"zk:218{number}", "zk", 2180 + number, admin="", number=number) for number in (1, 2))
     site.platform.ensemble.judged("shop", Verdict(Health.NOT_PROBED, ""), servers=servers)
     await fire(site, "shop", "server-down", Severity.WARNING, "zk:2182")
-    assert "1 rule is firing" in Page(await site.text("/alerts/rules")).text
-    assert await read_line(site, "firing-server-down") == "Server down warning server.2 in shop Notifies Nobody"
+    assert "Firing 1" in to_words(await site.text("/alerts/rules"))
+    assert await read_firing(site, "server-down") == "server.2 in shop warning Notifies now: Nobody"
 
     await fire(site, "shop", "server-down", Severity.CRITICAL, "zk:2182")
     await fire(site, "shop", "quorum-at-risk", Severity.WARNING)
-    assert await read_line(site, "firing-server-down") == "Server down critical server.2 in shop Notifies pager"
-    assert (await read_line(site, "firing-quorum-at-risk")).endswith("shop Notifies pager via a related alert")
+    assert await read_firing(site, "server-down") == "server.2 in shop critical Notifies now: pager"
+    assert (await read_firing(site, "quorum-at-risk")).endswith("Notifies now: pager via a related alert")
 
     await fire(site, "acme", "server-down", Severity.WARNING, "other:2181")
-    assert (await read_line(site, "firing-server-down")).endswith("in shop and 1 more Notifies pager for 1 of 2 alerts")
+    assert (await read_firing(site, "server-down")).endswith("Notifies now: pager for 1 of 2 alerts")
 
 
 @READS
@@ -331,8 +332,8 @@ async def test_limited_viewer_learns_nothing_about_other_clusters_or_their_recei
     for path in ("/alerts", "/alerts/rules", "/alerts/receivers"):
         page = await site.text(path)
         assert ("pager" in page) is (path != "/alerts")
-        assert not re.search("zq(rival|chat|jobs)|777 ms|of 3 clusters|tabs__count", page), path
-    assert "No rules are firing" in await site.text("/alerts/rules")
+        assert not re.search('zq(rival|chat|jobs)|777 ms|of 3 clusters|tabs__count">', page), path
+    assert "Firing 0" in to_words(await site.text("/alerts/rules"))
     assert "/private/lease" in await site.text("/alerts/rules")
 
 

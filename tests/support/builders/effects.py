@@ -13,7 +13,7 @@ from zkdash.alerts import silences
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.planner import route_matches_incident
 from zkdash.common.events import Cause, Severity
-from zkdash.features.alerts import rule_list
+from zkdash.features.alerts import rule_limits
 from zkdash.features.sharing import owners
 from zkdash.rules.catalog import incident_types
 from zkdash.znodes.masking import mask
@@ -88,8 +88,8 @@ class Effect:
 
     def _list_possible_alerts(self, cluster):
         for rule in incident_types().values():
-            settings = None if rule.name == "znode" else rule_list._get_settings(rule, cluster.name, self.config)
-            for severity in rule_list._list_severities(rule, settings):
+            settings = None if rule.name == "znode" else rule_limits.get_settings(rule, cluster.name, self.config)
+            for severity in rule_limits.describe_limits(rule, settings).by_severity:
                 yield "", build_alert(cluster, rule.name, severity)
         for rule in self.config.znode_rules:
             if rule.covers(cluster.identity):

@@ -32,7 +32,7 @@ SHAREABLE_PAGES = _SITE.app[SHARE_MODES]
 ROLES_OF_ROUTES = {(route.method, route.name): route.role for route in ROUTES}
 """The role that each route requires, by method and path."""
 
-EXAMPLES = {"address": "127.0.0.1", "page": "access"}
+EXAMPLES = {"address": "127.0.0.1", "page": "access", "rule": "heap"}
 """Values of the parameters of URLs, with which the tests open each page. `{name}` is always a cluster."""
 
 

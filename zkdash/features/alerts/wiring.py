@@ -17,8 +17,10 @@ from zkdash.features.alerts import (
     receiver_editor,
     receivers,
     routes,
-    rule_list,
+    rule_editor,
+    rule_page,
     silences,
+    znode_rule_editor,
 )
 from zkdash.features.alerts.receiver_tests import UNSAVED_TESTS, UnsavedTests
 from zkdash.features.alerts.routes import PREVIEW_LOCK
@@ -49,7 +51,13 @@ def setup(app: App) -> None:
     site.add_action("/alerts/incidents/{id}/unacknowledge", incidents.unacknowledge)
     site.add_action("/alerts/incidents/{id}/note", incidents.publish_note)
 
-    site.add_page("/alerts/rules", rule_list.list_rules, live=_LIVE_UPDATES)
+    site.add_page("/alerts/rules", rule_page.list_rules, live=_LIVE_UPDATES)
+    site.add_page("/alerts/rules/{rule}", rule_editor.show_form, RequiredRole.OPERATOR)
+    site.add_action("/alerts/rules/{rule}", rule_editor.submit_form)
+    site.add_page("/alerts/znode-rule", znode_rule_editor.show_form, RequiredRole.OPERATOR)
+    site.add_action("/alerts/znode-rule", znode_rule_editor.submit_form)
+    site.add_action("/alerts/saved-rules/remove", znode_rule_editor.remove_section)
+    site.add_action("/alerts/heartbeat", receivers.submit_heartbeat)
 
     site.add_page("/alerts/receivers", receivers.list_receivers, live=Live((*_ALERT_TOPICS, CLUSTERS_CHANGED)))
     site.add_page("/alerts/receivers/new", receiver_editor.show_form, RequiredRole.OPERATOR)

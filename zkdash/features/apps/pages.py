@@ -13,22 +13,20 @@ from typing import Any
 from aiohttp import web
 
 from zkdash.apps.application import ApplicationStatus, ApplicationType, ClusterApplications, application_types
-from zkdash.apps.model import Snapshot
-from zkdash.apps.reading import ApplicationReader
-from zkdash.apps.znode_rules import check_znodes, describe_unchecked, evaluate_path, search_values, to_application
+from zkdash.apps.rule_preview import evaluate_now, suggest_rule_name
 from zkdash.common import plugins
-from zkdash.common.clock import now_ms
 from zkdash.common.moments import is_moment
 from zkdash.config import values
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
-from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import SERVER_QUERIES, ZKDASH
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
+from zkdash.web.core.saving import may_change_rules
+from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.holders import ServerQueries
 from zkdash.znodes.reader import ClusterReader
@@ -40,7 +38,6 @@ from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 MAX_AGE_S = 5.0
 """The maximum age of the data when a page is opened. Older data is read again, and shown with its age meanwhile."""
 LIVE_UPDATE_MAX_AGE_S = 60.0
-MAX_PREVIEWED_ZNODES = 20
 EXAMPLE_CONDITIONS = (
     "missing",
     "exists",
@@ -231,26 +228,18 @@ async def _wait_until_cancelled() -> None:
     await asyncio.Event().wait()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RulePreview:
-    """A rule's current results. `evaluations` are the first ones by path, and the counts cover all."""
-
-    evaluations: Mapping[str, Evaluation]
-    match_count: int
-    firing_count: int
-    unchecked: str
-    """Which znodes couldn't be checked."""
-
-
 async def preview_rule(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/rule?path=&when="""
+    """GET /clusters/{name}/rule?path=&when=: without `when`, those who can save a rule get its form."""
     cluster = require_cluster(request)
     query = Query(request, ("path", "when"))
+    if may_change_rules(request) and not query.text("when") and not is_moment(cluster.name):
+        form_url = with_query(url_for("/alerts/znode-rule"), {"cluster": cluster.name, "path": query.text("path")})
+        raise web.HTTPSeeOther(f"{form_url}#new-rule")
     form_values = {"path": query.text("path").strip(), "when": query.text("when").strip()}
 
     errors: dict[str, str] = {}
     rule = _parse_rule(cluster.name, form_values, errors) if form_values["when"] else None
-    preview = None if rule is None else await _evaluate_now(cluster, rule)
+    preview = None if rule is None else await evaluate_now(cluster, rule)
 
     return render(
         request,
@@ -278,26 +267,6 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
     return ZnodeRuleConfig(name="trial", path=parsed["path"], condition=parsed["when"], clusters=(cluster,))
 
 
-async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> RulePreview:
-    reader = ApplicationReader(to_application(rule))  # a rule's znodes are read like an application's
-    snapshot = await search_values(rule, await reader.read(cluster.bulk()))
-    return build_rule_preview(rule, snapshot, now_ms())
-
-
-def build_rule_preview(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> RulePreview:
-    """Return a rule's results, beginning with the znodes that would trigger an alert."""
-    results = check_znodes(rule, snapshot, now)
-    firing_first = sorted(results, key=lambda path: (not results[path], path))
-    return RulePreview(
-        evaluations={path: evaluate_path(rule, snapshot, path, now) for path in firing_first[:MAX_PREVIEWED_ZNODES]},
-        match_count=len(results),
-        firing_count=sum(map(bool, results.values())),
-        unchecked=describe_unchecked(rule, snapshot),
-    )
-
-
 def _format_config_section(cluster: str, form_values: dict[str, str]) -> str:
     path = form_values["path"]
-    plain_names = [name for name in path.split("/") if name.isalnum()]
-    rule_name = plain_names[-1] if plain_names else "znodes"
-    return f"[rule:{rule_name}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"
+    return f"[rule:{suggest_rule_name(path)}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"

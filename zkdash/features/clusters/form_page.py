@@ -12,7 +12,7 @@ from zkdash.access.audit import AuditEntry
 from zkdash.config import Config, values
 from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, KUBERNETES, ClusterConfig
 from zkdash.config.grammar import write_item
-from zkdash.config.saved import Problems
+from zkdash.config.saved import RULE_PREFIXES, Problems
 from zkdash.config.saving import stamp_of
 from zkdash.config.selections import list_selections
 from zkdash.features.clusters.connection_result import ConnectionResult, describe_servers
@@ -136,13 +136,19 @@ async def render_form(request: web.Request, form: ClusterForm, outcome: Outcome,
         outcome=outcome,
         up_name=form.saved if _is_saved_and_in_use(config, form.saved) else "",
         dependants=_list_sections_that_name(config, form.saved) if form.saved else [],
+        has_saved_rules=any(
+            section.startswith(RULE_PREFIXES) and settings.get("clusters") == form.saved
+            for section, settings in config.saved.sections.items()
+        ),
         addition=await _find_addition(request, form.saved) if form.saved else None,
     )
 
 
 def _list_sections_that_name(config: Config, name: str) -> list[str]:
     """Return the receivers, status pages and other sections that spell out a cluster's name."""
-    return [each.section for each in list_selections(config) if name in each.selector.list_spelt_out()]
+    selections = [each for each in list_selections(config) if name in each.selector.list_spelt_out()]
+    going = [each for each in config.saved.sections if each.startswith(RULE_PREFIXES)]
+    return [each.section for each in selections if each.section not in going or each.selector.items != (name,)]
 
 
 async def _find_addition(request: web.Request, name: str) -> AuditEntry | None:

@@ -42,10 +42,13 @@ def check_tags_for_access(
     if mismatch := selector.describe_mismatch(clusters):
         problems[field] = f"Check the tags ({mismatch})."
     elif not any(map(selector.matches_for_access, clusters)):
-        problems[field] = (
-            "These tags come from included files or Kubernetes, so they don't decide access. Choose the clusters by "
-            "name, or ask an admin to trust their tags."
+        cause = (
+            "These tags were saved in the browser. They don't decide access here, because a configuration file also "
+            "has clusters, or gives access to some."
+            if all(cluster.is_saved for cluster in clusters if selector.matches(cluster))
+            else "These tags come from included files or Kubernetes, so they don't decide access."
         )
+        problems[field] = f"{cause} Choose the clusters by name, or ask an admin to trust their tags."
 
 
 def select_clusters(request: web.Request) -> tuple[str, ...]:

@@ -440,6 +440,10 @@ class VisibleAlerts:
         """Return the incidents whose notifications a silence suppressed, newest first."""
         return self._keep_visible_incidents(await self._alerts.find_incidents_muted_by(silence_id))
 
+    async def count_fired(self, since: int) -> Mapping[tuple[str, str], int]:
+        """Like `AlertQueries.count_fired`. The names of znode rules aren't for everybody."""
+        return await self._alerts.count_fired(since, self.within)
+
     async def list_clusters_and_rules(self) -> tuple[list[str], list[str]]:
         """Return the clusters and rules that have had incidents."""
         return await self._alerts.incident_names(self.within)

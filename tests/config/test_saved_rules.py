@@ -63,7 +63,7 @@ def test_lines_are_saved_together_and_the_default_leaves_no_trace(home):
 
     assert read(home, "heap", "prod", "dev") == [RuleConfig(70, 90, 90), None]
     assert home.start().rules == home.config.rules
-    assert [line.duration for line in RuleForm.for_saved(home.config, rule_options()["heap"]).lines][0] == "1 min 30 s"
+    assert RuleForm.for_saved(home.config, rule_options()["heap"]).lines[0].duration == "1 min 30 s"
 
     save(home, "heap", all="80% for 5m")
     assert home.file.read_text() == before
@@ -140,7 +140,7 @@ def test_file_that_relaxes_a_rule_for_one_path_keeps_the_alert_that_both_share(t
     assert rules.rules.for_cluster("a") == rules.rules.for_cluster("b") == DEFAULTS
     assert rules.rules.for_cluster("other")["znodes"] is None
     (warning,) = [each for each in rules.warnings if "znodes" in each]
-    assert "shares its servers and their alerts with b" in warning
+    assert "shares its servers' alerts with b" in warning
 
 
 def test_file_can_tighten_a_rule_through_one_path_and_turn_it_off_for_all(tmp_path):

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import ClusterIdentity
-from zkdash.config.clusters import SAVED, ClusterConfig, group_by_ensemble
+from zkdash.config.clusters import SAVED, ClusterConfig
 from zkdash.config.ini import Document
 from zkdash.config.options import Option, SectionReader
 from zkdash.config.rules import (
@@ -72,14 +72,21 @@ def read_rules(document: Document, clusters: Sequence[ClusterConfig], possible_n
     if "clusters" in document.section(RULES_SECTION):
         document.error(RULES_SECTION, "clusters", f"this section is for all clusters: write [{RULES_SECTION}:NAME]")
 
-    paths_by_cluster = group_by_ensemble(clusters)
-    for cluster in clusters:
-        in_files = read_sections(*_list_sections_of_cluster(document, selectors, cluster.identity))
-        of_servers = _collect_rules_of_servers(saved_choices[path] for path in paths_by_cluster[cluster.name])
-        choices_by_cluster[cluster.name] = {**below_files, **of_servers, **saved_choices[cluster.name], **in_files}
-    for paths in {tuple(paths) for paths in paths_by_cluster.values() if len(paths) > 1}:
-        _share_stricter_settings(document, {path: choices_by_cluster[path] for path in paths})
+    for paths in _list_ensembles(clusters):
+        of_servers = _collect_rules_of_servers(saved_choices[path.name] for path in paths)
+        for path in paths:
+            in_files = read_sections(*_list_sections_of_cluster(document, selectors, path.identity))
+            choices_by_cluster[path.name] = {**below_files, **of_servers, **saved_choices[path.name], **in_files}
+        if len(paths) > 1:
+            _share_stricter_settings(document, {path.name: choices_by_cluster[path.name] for path in paths})
     return _to_config(choices_by_cluster, selectors, saved)
+
+
+def _list_ensembles(clusters: Iterable[ClusterConfig]) -> Iterable[list[ClusterConfig]]:
+    paths_by_ensemble = defaultdict(list)
+    for cluster in clusters:
+        paths_by_ensemble[cluster.ensemble].append(cluster)
+    return paths_by_ensemble.values()
 
 
 def _read_section(document: Document, section: str, overridden: _Choices) -> dict[str, _Choice]:
@@ -130,16 +137,15 @@ def _share_stricter_settings(document: Document, choices_by_path: Mapping[str, d
     With equal settings, that stays the same alert. Otherwise it would end under one path, and page under the next.
     """
     for rule in (rule for rule in rule_options().values() if rule.is_about_servers):
-        for path, choices in choices_by_path.items():
-            for other_path, other_choices in choices_by_path.items():
-                own, other = choices[rule.name], other_choices[rule.name]
+        distinct = {each[rule.name].settings: (path, each[rule.name]) for path, each in choices_by_path.items()}
+        for other_path, other in distinct.values() if len(distinct) > 1 else ():
+            for path, choices in choices_by_path.items():
+                own = choices[rule.name]
                 if own.settings == other.settings or not _fires_whenever(rule, other.settings, own.settings):
                     continue
                 choices[rule.name] = other
                 if own.source and own.source.section != RULES_SECTION and own.source.place != SAVED:
-                    advice = (
-                        f"this doesn't apply to {path}, which shares its servers and their alerts with {other_path}"
-                    )
+                    advice = f"this doesn't apply to {path}, which shares its servers' alerts with {other_path}"
                     document.warning(own.source.section, rule.key, f"{advice}: set it for both")
 
 

@@ -365,7 +365,7 @@ def _follow_removal(running: Config, sections: Sections, name: str) -> Iterator[
 
     Those about its servers pass to another path of its ensemble, to which they have applied as well.
     """
-    other_paths = [path for path in group_by_ensemble(running.clusters)[name] if path != name]
+    other_paths = [path for path in group_by_ensemble(running.clusters).get(name, ()) if path != name]
     keys_about_servers = {rule.key for rule in rule_options().values() if rule.is_about_servers}
     for section, settings in sections.items():
         selector = settings.get("clusters", "")

@@ -268,5 +268,5 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
 
 
 def _format_config_section(cluster: str, form_values: dict[str, str]) -> str:
-    path = form_values["path"]
-    return f"[rule:{suggest_rule_name(path)}]\npath = {write_item(path)}\nwhen = {form_values['when']}\nclusters = {cluster}\n"
+    path, condition = form_values["path"], form_values["when"]
+    return f"[rule:{suggest_rule_name(path)}]\npath = {write_item(path)}\nwhen = {condition}\nclusters = {cluster}\n"

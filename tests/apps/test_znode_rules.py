@@ -317,6 +317,12 @@ def test_preview_counts_all_znodes_and_begins_with_those_that_would_fire() -> No
     assert next(iter(preview.evaluations)) == providers(140)
 
 
+def test_brackets_are_part_of_a_name() -> None:
+    assert read("exists", "/q[1]", **{"q[1]": znode(), "q1": znode()}) == {"/q[1]": True}
+    assert read("missing", "/q[1]", q1=znode()) == {"/q[1]": True}
+    assert to_subtree("/[::1]:80/a").path == "/[::1]:80"
+
+
 def test_only_znodes_needed_by_a_pattern_are_read() -> None:
     assert (to_subtree("/a/b/c").path, to_subtree("/a/b/c").paths_to_watch) == ("/a/b", ("/a/b/c",))
     wide = to_subtree("/services/order-*/leader")

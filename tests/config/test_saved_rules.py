@@ -214,3 +214,18 @@ def test_heartbeat_merges_with_a_file_unless_that_has_one(home):
 )
 def test_saved_tags_decide_access_unless_files_have_a_say(home, text, is_trusted):
     assert next(each.is_trusted for each in home.reload(text).clusters if each.name == "prod") is is_trusted
+
+
+def test_expression_is_saved_whole(home):
+    home.add("rule:a", path="/a", when="data matches ERROR #[0-9]+ ;x$")
+
+    expressions = [config.znode_rules[0].condition.expression for config in (home.config, home.start())]
+    assert expressions == ["ERROR #[0-9]+ ;x$"] * 2
+
+
+def test_line_is_in_use_while_it_decides_for_one_path(home):
+    home.reload(f"{ON}{TWO_PATHS}[rules:a]\nznodes = off\n")
+    save(home, "znodes", a="off")
+
+    assert read(home, "znodes", "a", "b") == [None, None]
+    assert not RuleForm.for_saved(home.config, rule_options()["znodes"]).find_file("a")

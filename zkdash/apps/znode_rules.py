@@ -7,7 +7,6 @@ from bisect import bisect_left
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
-from glob import has_magic
 from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
@@ -22,6 +21,7 @@ from zkdash.apps.service import ApplicationService
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
+from zkdash.common.globs import escape_brackets, has_wildcard
 from zkdash.common.log import get_logger
 from zkdash.common.path_aliases import PathAliases, is_alias
 from zkdash.common.priority import in_slices
@@ -59,12 +59,12 @@ def to_subtree(path: str) -> Subtree:
     """Return the znodes to read for a rule's path, whose components may be patterns."""
     names = path.strip("/").split("/")
     root_names = _take_until_pattern(names[:-1])
-    names_below = ["*" if has_magic(name) else name for name in names[len(root_names) :]]
+    names_below = ["*" if has_wildcard(name) else name for name in names[len(root_names) :]]
     return Subtree(path="/" + "/".join(root_names), read_patterns=("/".join(names_below),))
 
 
 def _take_until_pattern(names: Iterable[str]) -> list[str]:
-    return list(takewhile(lambda name: not has_magic(name), names))
+    return list(takewhile(lambda name: not has_wildcard(name), names))
 
 
 def check_znodes(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, bool | None]:
@@ -98,7 +98,7 @@ def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
     unreadable = set(snapshot.listing_errors)
     if not rule.condition.counts_matches:
         unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
-    patterns = rule.path.split("/")
+    patterns = escape_brackets(rule.path).split("/")
     needed = [
         path
         for path in unreadable
@@ -147,7 +147,7 @@ def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
 def _filter_paths(candidates: Iterable[str], pattern: str) -> list[str]:
     """Return the paths that match a rule's pattern. They have as many slashes as it, so no * stands for one."""
     depth = pattern.count("/")
-    return fnmatch.filter([path for path in candidates if path.count("/") == depth], pattern)
+    return fnmatch.filter([path for path in candidates if path.count("/") == depth], escape_brackets(pattern))
 
 
 def _check_match_count(rule: ZnodeRuleConfig, snapshot: Snapshot) -> Evaluation:
@@ -397,7 +397,7 @@ class _ZnodeTracker(RuleTracker[None]):
         """Return the reason with a replacement for people who may not see the znode that it names."""
         rule_name, _, path = change.subject.partition(" ")
         without_path = f"Rule {rule_name} is firing." if change.firing else f"Rule {rule_name} has resolved."
-        if not path or is_alias(path) or has_magic(path):
+        if not path or is_alias(path) or has_wildcard(path):
             path = self.find_root_of_rule(cluster, rule_name)
         return Phrase(reason, instead=without_path, path=path)
 

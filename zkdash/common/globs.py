@@ -68,3 +68,13 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
         rest = f" and {len(names) - _MAX_LISTED_NAMES:,} more" if len(names) > _MAX_LISTED_NAMES else ""
         return f"{pattern} matches no {kind}: there are {', '.join(names[:_MAX_LISTED_NAMES]) or 'none'}{rest}"
     return ""
+
+
+def has_wildcard(path: str) -> bool:
+    """Brackets are none, because names have them, such as [::1]:8080."""
+    return "*" in path or "?" in path
+
+
+def escape_brackets(pattern: str) -> str:
+    """Return a pattern for fnmatch, in which only * and ? are special."""
+    return pattern.replace("[", "[[]")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hmac
 import secrets
 from collections.abc import Callable
-from glob import has_magic
 
+from zkdash.common.globs import has_wildcard
 from zkdash.common.storable import is_shortened
 
 _MARK = "#"
@@ -38,5 +38,5 @@ def is_alias(path: str) -> bool:
 def redact_subject(subject: str, may_see_subtree: Callable[[str], bool]) -> str:
     """Return the subject of an application or a znode rule, or only its name if that path may not be seen."""
     name, _, path = subject.partition(" ")
-    is_one_znode = path.startswith("/") and not has_magic(path) and not is_shortened(path)
+    is_one_znode = path.startswith("/") and not has_wildcard(path) and not is_shortened(path)
     return subject if is_alias(path) or may_see_subtree(path if is_one_znode else "/") else name

@@ -349,7 +349,7 @@ def add_section(
             document.raw_lists[section, key] = text
         warning_count = len(document.warnings)
         _clean_option(document, section, key, forms)
-        if forms.get(key) is Form.EXACT:  # in a form's field, quotes and # can only be part of the secret
+        if forms.get(key) in (Form.EXACT, Form.EXPRESSION):  # in a form's field, quotes and # are part of the value
             del document.warnings[warning_count:]
 
 

@@ -233,8 +233,10 @@ def parse_znode_condition(text: str) -> ZnodeCondition:
         return ZnodeCondition("older", values.seconds(match[1], 1, 10_000 * MAX_FOR_S))
 
     if match := re.fullmatch(r"data matches (.+)", text):
+        options = re2.Options()
+        options.log_errors = False
         try:
-            re2.compile(match[1])
+            re2.compile(match[1], options)
         except re2.error:
             raise ValueError("not a valid RE2 expression") from None
         return ZnodeCondition("matches", expression=match[1])
@@ -286,4 +288,6 @@ def _read_znode_rule(document: Document, section: str) -> ZnodeRuleConfig:
     is_expression_in_quotes = re.fullmatch(r"""(["']).*\1""", rule.condition.expression) is not None
     if is_expression_in_quotes:
         document.warning(section, "when", QUOTES_STAY)
+    if re.search(r"\[(\w-\w)+]", rule.path):
+        document.warning(section, "path", "brackets are part of the name: only * and ? stand for other characters")
     return rule

@@ -192,8 +192,8 @@ def _read_part(written: SectionText) -> Part:
         section = ""
 
     settings = {}
-    for key, value in written.settings.items():
-        with_form = _clean_for_form(section, key, value)
+    for key in written.settings:
+        with_form = _clean_for_form(section, written.settings, key)
         if _INVALID_BYTE.search(key + with_form):
             errors.append((written.line_by_key[key], "not UTF-8 text: save the file in this encoding"))
         else:
@@ -204,10 +204,11 @@ def _read_part(written: SectionText) -> Part:
     return Part(section, text, settings, written.line_by_key, printable(syntax_error))
 
 
-def _clean_for_form(section: str, key: str, value: str) -> str:
+def _clean_for_form(section: str, settings: Settings, key: str) -> str:
     """Return a keyword or a list on one line, without comments and quotes, so that its form reads it as the loader."""
+    value = settings[key]
     is_in_form = key in KEYS_BY_KIND.get(section.partition(":")[0], ())
-    form = find_forms(section, {}).get(key) if is_in_form else None
+    form = find_forms(section, {"when": settings.get("when")}).get(key) if is_in_form else None
     if form not in (Form.WORD, Form.LIST, Form.SERVERS):
         return value
 

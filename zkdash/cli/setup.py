@@ -7,10 +7,8 @@ changed. Run it again to change the URL, renew the certificate, reset a password
 from __future__ import annotations
 
 import argparse
-import asyncio
 import os
 import re
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -25,6 +23,7 @@ from zkdash.cli.program import (
     read_or_report,
     say,
 )
+from zkdash.cli.store_writes import write_store
 from zkdash.cli.user import find_names_ignoring_case, read_password_hash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
@@ -42,14 +41,12 @@ from zkdash.config.sections import find_forms
 from zkdash.config.sign_in_file import Sections, SetupFiles
 from zkdash.config.store import read_store
 from zkdash.config.web import WebConfig
-from zkdash.store import Store, sign_in_setup
+from zkdash.store import sign_in_setup
 from zkdash.store.backup import database_file
-from zkdash.store.errors import StoreUnavailable
 from zkdash.store.lock import read_listen_argument
 from zkdash.store.schema import Connection
 
 _EVERYBODY = f"{GRANT_PREFIX}setup-everybody"
-_BUSY_TIMEOUT_S = 30.0
 
 
 def parser() -> Parser:
@@ -178,7 +175,7 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
     people.use_role_grants(sections)
 
     # Nothing has an effect before the sign-in file is there, and zkdash can start with all that it names.
-    _write_store(current.store_url, sign_in_setup.find_new_link_owner)  # creates the database and its directory
+    write_store(current.store_url, sign_in_setup.find_new_link_owner)  # creates the database and its directory
     if not has_own_certificate:
         setup_certificate.ensure_certificate(files.certificate, files.key, setup_address.get_host(url))
     with people.changing_users(users_file) as latest:  # they may have changed during the prompt
@@ -191,7 +188,7 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
                 latest[spelling] = people.with_role(latest[spelling], "admin")
     sign_in_file.write_sections(files.sign_in, sections)
     takes_links = options.keep_links or current.is_private
-    owner, titles = _write_store(current.store_url, lambda store: _note_setup(store, name, takes_links))
+    owner, titles = write_store(current.store_url, lambda store: _note_setup(store, name, takes_links))
     if current.web.save_in_browser == "auto" and not os.path.lexists(files.saved):
         saved.write_text(files.saved, saved.format_file([]))
 
@@ -268,22 +265,6 @@ def _ask_for_password(name: str, *, is_new: bool) -> str:
     return read_password_hash(may_be_empty=not is_new)
 
 
-def _write_store[T](url: str, change: Callable[[Connection], Awaitable[T]]) -> T:
-    """Run one transaction, also while zkdash runs. Raises StartError."""
-
-    async def open_and_write() -> T:
-        store = Store(url, busy_s=_BUSY_TIMEOUT_S)
-        await store.open()
-        try:
-            return await store.write(change)
-        except StoreUnavailable as error:
-            raise StartError(f"can't write to {error}. Correct that, and run this command again") from error
-        finally:
-            await store.close()
-
-    return asyncio.run(open_and_write())
-
-
 async def _note_setup(connection: Connection, admin: str, takes_links: bool) -> tuple[str, list[str]]:
     """Return who gets the links that were made without sign-in, or "", and their titles."""
     earlier_owner = await sign_in_setup.find_new_link_owner(connection)
@@ -334,7 +315,7 @@ def _describe_restart(current: _Current) -> str:
 def _undo(current: _Current, files: SetupFiles) -> None:
     """The store comes first, because zkdash wouldn't start if only the file was gone."""
     has_store = not current.store_url.startswith("sqlite:") or database_file(current.store_url).exists()
-    was_noted = has_store and _write_store(current.store_url, _note_undo)
+    was_noted = has_store and write_store(current.store_url, _note_undo)
     if os.path.lexists(files.sign_in):
         files.sign_in.replace(files.undone)
         say(f"Moved {files.sign_in} to {files.undone.name}. The users and the certificate are kept.")

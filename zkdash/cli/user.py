@@ -7,6 +7,7 @@ import getpass
 import sys
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from zkdash.cli.program import Parser, add_config_option, build_command_environment, get_config_files, say
@@ -16,6 +17,7 @@ from zkdash.config import people, values
 from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, User, is_valid_name, read_users_path
 from zkdash.config.ini import Document
 from zkdash.config.sign_in_file import find_used_file, read_with_sign_in
+from zkdash.config.store import read_store
 
 HELP_BY_ACTION = {
     "add": "add a user; asks for the password, or reads it from standard input",
@@ -24,6 +26,13 @@ HELP_BY_ACTION = {
     "role": "set or print a user's role, after zkdash setup",
     "remove": "remove a user, their sessions, tokens and share links",
     "list": "list all users",
+}
+_AUDIT_ACTIONS = {
+    "add": "person-add",
+    "password": "password-reset",
+    "groups": "person-role",
+    "role": "person-role",
+    "remove": "person-remove",
 }
 _ROLE_WORDS = {
     "viewer": "is a viewer, and can't acknowledge or silence alerts. zkdash user role changes that.",
@@ -64,9 +73,31 @@ def run(options: argparse.Namespace) -> int:
     try:
         with acting_as_owner_of(sign_in_file.parent) if sign_in_file else nullcontext():
             _run_action(path, options, has_roles=document is not None and _has_only_grants_of_setup(document))
+            if document and sign_in_file:
+                _audit(document, options)
     except OSError as error:
         raise StartError(f"{path}: {error.strerror or error}") from None
     return 0
+
+
+def _audit(document: Document, options: argparse.Namespace) -> None:
+    """The change has been made, so a database that can't be written only costs its entry."""
+    from zkdash.access.audit import AuditEntry
+    from zkdash.cli.store_writes import note_user_change, write_store
+
+    role = getattr(options, "role", None)
+    if options.action == "list" or (options.action == "role" and role is None):
+        return
+    if options.store is not None:
+        document.override("store", "url", options.store, source="--store")
+    details = {"with": "zkdash user", "role": role or "", "groups": getattr(options, "groups", "")}
+    entry = AuditEntry(_AUDIT_ACTIONS[options.action], options.name, details=details)
+    try:
+        write_store(
+            read_store(document, build_command_environment(options)).url, partial(note_user_change, entry=entry)
+        )
+    except StartError as error:
+        sys.stderr.write(f"zkdash: the audit log lacks this change: {error.__cause__ or error}\n")
 
 
 def _has_only_grants_of_setup(document: Document) -> bool:

@@ -145,7 +145,18 @@ async def remove_person(
     for table, owner in ((sessions, sessions.c.who), (tokens, tokens.c.who), (saved_views, saved_views.c.owner)):
         await connection.execute(delete(table).where(await _is_named(connection, owner, name, normalize)))
 
-    is_owned = await _is_named(connection, shares.c.made_by, name, normalize)
+    return await _revoke_links(connection, await _is_named(connection, shares.c.made_by, name, normalize), at, by)
+
+
+async def clear_name(connection: Connection, name: str, normalize: Callable[[str], str], at: int, by: str) -> list[Row]:
+    """End the tokens and links that a new password user would inherit. Those of other methods don't work for them."""
+    is_token_owned = await _is_named(connection, tokens.c.who, name, normalize)
+    await connection.execute(delete(tokens).where(is_token_owned, tokens.c.via == "basic"))
+    is_link_owned = await _is_named(connection, shares.c.made_by, name, normalize)
+    return await _revoke_links(connection, is_link_owned & shares.c.via.in_(("basic", "token")), at, by)
+
+
+async def _revoke_links(connection: Connection, is_owned: ColumnElement[bool], at: int, by: str) -> list[Row]:
     links = await fetch(connection, select(shares.c.id, shares.c.title).where(is_owned, shares.c.revoked_at.is_(None)))
     return [link for link in links if await revoke_share(connection, link["id"], at, by)]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import io
 import re
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,6 +12,7 @@ import pytest
 from tests.support.processes.team import PASSWORD, running_team
 from tests.support.website.team_views import team_form
 from zkdash.access.password_links import LIFETIME_S, is_valid_link, make_link
+from zkdash.cli.program import main
 from zkdash.config.access import ARGON2_HASH, User
 
 USERS = "/account/everybody"
@@ -157,3 +159,16 @@ def test_own_grants_make_people_read_only_and_a_limited_admin_saves_nothing(team
         assert "Change password" in lim.get("/account").text
     finally:
         team.reload("")
+
+
+def test_command_says_the_role_and_is_audited(team, monkeypatch, capsys):
+    def run(*arguments):
+        assert main(["user", *arguments, "-c", str(team.dash.config_file)]) == 0
+        return "".join(capsys.readouterr())
+
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{PASSWORD}\n"))
+    assert "fay is an operator." in run("add", "fay", "--role", "operator")
+    run("role", "fay", "admin")
+
+    assert run("role", "fay") == "admin\n"
+    assert team.sign_in("fay").get("/audit").text.count("with: zkdash user") == 2

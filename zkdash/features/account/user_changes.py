@@ -15,7 +15,7 @@ from zkdash.config import people
 from zkdash.config.access import User
 from zkdash.features.account.pages import require_account
 from zkdash.features.account.user_list import ROLE_CHANGED, render_users
-from zkdash.features.account.users import revoke_everything
+from zkdash.features.account.users import clear_name
 from zkdash.features.account.users_file import change_users, explain_why_read_only, require_user, take_turn
 from zkdash.store.people import count_links_by_owner
 from zkdash.web.core import ZKDASH, forms
@@ -73,7 +73,7 @@ async def _add(request: web.Request, name: str, role: str) -> web.Response:
         return await render_users(request, status=400, dialog="add", problem=problem)
 
     link = make_link(now_ms())
-    await revoke_everything(request, access.normalize(name))  # somebody may have had this name until a moment ago
+    await clear_name(request, access.normalize(name))
     await change_users(request, add)
     await write_audit_entry(request, "person-add", name, role=role)
     return await _show_link(request, name, link)

@@ -16,6 +16,7 @@ from zkdash.features.account.pages import confirm_account, require_account
 from zkdash.features.account.user_list import list_members
 from zkdash.features.account.users_file import change_users, explain_why_read_only, take_turn
 from zkdash.store import people
+from zkdash.store.rows import Row
 from zkdash.web.core import SHARE_LINKS, ZKDASH, forms
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import InvalidFields, read_form
@@ -33,7 +34,8 @@ MAX_REMOVAL_FIELDS = 501
 async def show_removal(request: web.Request) -> web.Response:
     """GET /account/remove?user="""
     name = _require_other_user(request, Query(request, ("user",)).text("user"))
-    owner = next((owner for owner in await list_members(request) if owner.name == name), None)
+    members = await list_members(request)
+    owner = next((owner for owner in members if owner.name == name), None)
     if owner is None:
         raise web.HTTPNotFound(text=f"“{name}” has no sessions, tokens, share links or saved views.")
 
@@ -44,6 +46,7 @@ async def show_removal(request: web.Request) -> web.Response:
         request,
         "account/remove.html",
         owner=owner,
+        members=members,
         views=views,
         keeps_account=keeps_account,
         sign_in=config.access.sign_in,
@@ -83,34 +86,35 @@ async def remove_person(request: web.Request) -> web.Response:
 
 async def _remove_in_turn(request: web.Request, name: str, view_ids: Sequence[str]) -> bool:
     """Return whether the admin has taken over views."""
-    dashboard = request.app[ZKDASH]
+    dashboard, admin = request.app[ZKDASH], require_account(request).name
     access = dashboard.access
     async with take_turn(request):
         sessions, tokens = access.sessions.list_entries(name), access.tokens.list_entries(name)
-        await _end_sessions_and_tokens(request, name)  # they end at once, even if the rest fails
+        with suppress(RevocationNotSaved):  # they end at once, even if the rest fails
+            await access.tokens.end(tokens)
+        with suppress(RevocationNotSaved):
+            await access.end(sessions)
         await write_audit_entry(request, "person-remove", name, sessions=len(sessions), tokens=len(tokens))
         has_taken_over = await _take_over_views(request, name, view_ids)
         if (user := access.users.get(name)) and not explain_why_read_only(dashboard.config):
             await change_users(request, lambda users: users.pop(user.name, None))
-        await revoke_everything(request, name)
+        revoked = await dashboard.store.write(people.remove_person, name, access.normalize, now_ms(), admin)
+        await _announce_revoked_links(request, name, revoked)
     return has_taken_over
 
 
-async def _end_sessions_and_tokens(request: web.Request, name: str) -> None:
-    access = request.app[ZKDASH].access
-    with suppress(RevocationNotSaved):
-        await access.tokens.end(access.tokens.list_entries(name))
-    with suppress(RevocationNotSaved):
-        await access.end(access.sessions.list_entries(name))
+async def clear_name(request: web.Request, name: str) -> None:
+    """End the tokens and links of somebody who had a name until a moment ago. Raises StoreUnavailable."""
+    dashboard, admin = request.app[ZKDASH], require_account(request).name
+    access = dashboard.access
+    await access.tokens.end([token for token in access.tokens.list_entries(name) if token.via == "basic"])
+    revoked = await dashboard.store.write(people.clear_name, name, access.normalize, now_ms(), admin)
+    await _announce_revoked_links(request, name, revoked)
 
 
-async def revoke_everything(request: web.Request, name: str) -> None:
-    """End the sessions, tokens and links of a name, and delete its saved views. Raises StoreUnavailable."""
-    dashboard, by = request.app[ZKDASH], require_account(request).name
-    await _end_sessions_and_tokens(request, name)
-    revoked = await dashboard.store.write(people.remove_person, name, dashboard.access.normalize, now_ms(), by)
-    dashboard.bus.publish(ACCESS_CHANGED)
-    for link in revoked:
+async def _announce_revoked_links(request: web.Request, name: str, links: Sequence[Row]) -> None:
+    request.app[ZKDASH].bus.publish(ACCESS_CHANGED)
+    for link in links:
         await write_audit_entry(request, "share-revoke", f"share {link['id']}: {link['title']}", owner=name)
 
 

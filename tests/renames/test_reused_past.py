@@ -298,7 +298,8 @@ async def test_other_clusters_keep_their_uptime_and_record_outages_during_rename
     await dash.settled()
     outages = await dash.list_in_api("outages", "cluster=a,new-a,shop")
     assert [(each["cluster"], each["ended_at"] is None) for each in outages] == [("shop", True), ("new-a", False)]
-    assert {each["cluster"] for each in await read_uptime(dash) if each["ratio"] is not None} == {"shop", "new-a"}
+    measured = {each["cluster"] for each in await read_uptime(dash) if each["ratio"] is not None}
+    assert measured == {"shop", "new-a", "kafka"}  # kafka was removed this month
 
 
 async def read_uptime(dash):

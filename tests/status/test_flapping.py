@@ -159,7 +159,7 @@ async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availa
 async def test_lane_of_a_removed_cluster_has_no_link(site):
     page = await site.text("/timeline?cluster=gone")
 
-    assert '<span class="lanes__name">gone</span>' in page
+    assert '<span class="lanes__name soft" title="gone: no longer monitored">' in page
     assert 'title="gone"><span>gone</span>' in page
 
 

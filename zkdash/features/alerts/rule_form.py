@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import PurePath
 
-from zkdash.common.words import capitalise
 from zkdash.config import Config, values
 from zkdash.config.clusters import SAVED, group_by_ensemble
 from zkdash.config.rules import (
@@ -97,7 +97,7 @@ def _parse_field(rule: RuleOption, field: str, text: str) -> float | None:
         raise InvalidLine(field, f"Enter {example}.") from None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RuleForm:
     """`stamp` is that of everything that was saved for the rule when the form was opened."""
 
@@ -146,14 +146,25 @@ class RuleForm:
     @property
     def free_clusters(self) -> list[str]:
         """Those that can get a line of their own."""
-        paths = group_by_ensemble(self.config.clusters) if self.rule.is_about_servers else {}
-        taken = {path for line in self.lines for path in paths.get(line.cluster, [line.cluster])}
+        taken = {path for line in self.lines for path in self.list_covered(line.cluster)}
         return [each.name for each in self.config.clusters if each.name not in taken and not self.find_file(each.name)]
 
+    @cached_property
+    def _paths_by_cluster(self) -> Mapping[str, Sequence[str]]:
+        return group_by_ensemble(self.config.clusters)
+
+    def list_covered(self, cluster: str) -> Sequence[str]:
+        """Return the clusters to which a cluster's line applies."""
+        return self._paths_by_cluster.get(cluster, [cluster]) if self.rule.is_about_servers else [cluster]
+
     def find_file(self, cluster: str) -> str:
-        """Return the file and line that set the rule for a cluster, or for EVERY_CLUSTER; "" if none does."""
-        source = self.config.rules.find_source(self.rule.name, cluster)
-        return PurePath(str(source.place)).name if source and source.place != SAVED else ""
+        """Return the file and line that override the line of a cluster, or of EVERY_CLUSTER; "" if none does."""
+        for path in self.list_covered(cluster):
+            source = self.config.rules.find_source(self.rule.name, path)
+            if source is None or source.place == SAVED:
+                return ""
+        own_source = self.config.rules.find_source(self.rule.name, cluster)
+        return PurePath(str(own_source.place)).name if own_source else ""
 
     def after(self, action: str) -> RuleForm:
         """Return the form after a button that only changes its lines."""
@@ -185,14 +196,14 @@ class RuleForm:
         if not self._is_changed(line):
             return
 
-        paths = group_by_ensemble(self.config.clusters)
-        if line.cluster not in (EVERY_CLUSTER, *paths):
+        if line.cluster not in (EVERY_CLUSTER, *self._paths_by_cluster):
             raise InvalidLine("cluster", "This cluster no longer exists. Remove its line.")
         if file := self.find_file(line.cluster):
             raise InvalidLine("cluster", f"{file} sets this, so change it there.")
-        neighbours = [each.cluster for each in self.lines if each.cluster in paths.get(line.cluster, ())]
-        if self.rule.is_about_servers and (others := set(neighbours) - {line.cluster}):
-            raise InvalidLine("cluster", capitalise(f"the line of {min(others)} covers the same servers. Remove one."))
+        if others := {each.cluster for each in self.lines}.intersection(self.list_covered(line.cluster)) - {
+            line.cluster
+        }:
+            raise InvalidLine("cluster", f"The line of {min(others)} covers the same servers. Remove one.")
 
     def _is_changed(self, line: Line) -> bool:
         """Raises InvalidLine."""

@@ -16,10 +16,11 @@ from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, ZnodeRuleConfig
 from zkdash.config.saved import RULE_PREFIXES
 from zkdash.config.saving import Edit, Refused, stamp_of, try_edit
-from zkdash.features.alerts.cluster_picker import PICKER_FIELDS, Picker, build_picker, read_form_with_picker
+from zkdash.features.alerts.cluster_picker import PICKER_FIELDS, Picker, apply_choice, build_picker
 from zkdash.features.alerts.rule_limits import format_seconds
 from zkdash.features.alerts.rule_list import RuleList, RuleRow
 from zkdash.features.alerts.rule_page import render_rules
+from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -59,6 +60,7 @@ class ZnodeRuleEditor:
     """Empty for a new rule."""
     problems: Mapping[str, str] = field(default_factory=dict)
     has_only_warnings: bool = False
+    is_firing: bool = False
     row: RuleRow | None = None
     """The rule as it would be after saving."""
     tests: Mapping[str, RulePreview | None] = field(default_factory=dict)
@@ -113,7 +115,8 @@ def _suggest_free_name(config: Config, path: str) -> str:
 async def submit_form(request: web.Request) -> web.Response:
     """POST (see _FIELDS). `action` is save or save-anyway; any other tests the rule."""
     require_may_change_rules(request)
-    typed = await read_form_with_picker(request, _FIELDS)
+    max_fields = forms.MAX_FIELDS + len(request.app[ZKDASH].config.clusters)
+    typed = apply_choice(await forms.read_form(request, _FIELDS, max_fields, unstripped=("path",)))
     action = typed["action"] or "save"
     if action not in ("save", "save-anyway"):
         return await _render(request, await _try_out(request, typed))
@@ -135,7 +138,7 @@ def _to_edit(typed: Mapping[str, str]) -> Edit:
 
     value = typed["value"].replace(" ", "") if typed["kind"] == "older" else typed["value"]
     settings = {
-        "path": write_item(typed["path"]).replace("$$", "$"),  # a form has no variables
+        "path": write_item(typed["path"].lstrip()).replace("$$", "$"),  # a form has no variables
         "when": _CONDITIONS[typed["kind"]][1].format(value),
         **{key: typed[key] for key in ("clusters", "severity", "for")},
     }
@@ -149,7 +152,11 @@ def _build_editor(request: web.Request, typed: Mapping[str, str], refusal: Refus
         problems["when"] = _VALUE_ADVICE.get(typed["kind"], "enter a whole number, without separators")
     problems = {name: f"{capitalise(text).removesuffix('.')}." for name, text in problems.items()}
     is_listed = any(rule.name == typed["saved"] for rule in request.app[ZKDASH].config.znode_rules)
+    firing = [
+        each.subject.partition(" ")[0] for each in list_open_alerts(visible_to(request)) if each.rule == ZNODE_RULE
+    ]
     return ZnodeRuleEditor(
+        is_firing=typed["saved"] in firing,
         typed=typed,
         picker=build_picker(request, typed, {}),
         row_id=f"{ZNODE_RULE}-{typed['saved']}" if is_listed else "",

@@ -48,7 +48,7 @@ def check_tags_for_access(
             if all(cluster.is_saved for cluster in clusters if selector.matches(cluster))
             else "These tags come from included files or Kubernetes, so they don't decide access."
         )
-        problems[field] = f"{cause} Choose the clusters by name, or ask an admin to trust their tags."
+        problems[field] = f"{cause} Choose the clusters by name, or let an admin trust their tags in [access]."
 
 
 def select_clusters(request: web.Request) -> tuple[str, ...]:

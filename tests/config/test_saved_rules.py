@@ -229,3 +229,10 @@ def test_line_is_in_use_while_it_decides_for_one_path(home):
 
     assert read(home, "znodes", "a", "b") == [None, None]
     assert not RuleForm.for_saved(home.config, rule_options()["znodes"]).find_file("a")
+
+
+def test_form_opens_a_limit_that_somebody_has_commented(home):
+    home.file.write_text(f"{home.file.read_text()}\n[rules:x]\nclusters = prod  # why\nheap = 70  # see the wiki\n")
+
+    form = RuleForm.for_saved(home.start(), rule_options()["heap"])
+    assert [(line.cluster, line.warning) for line in form.lines] == [("*", "80"), ("prod", "70")]

@@ -207,7 +207,8 @@ def _read_part(written: SectionText) -> Part:
 def _clean_for_form(section: str, settings: Settings, key: str) -> str:
     """Return a keyword or a list on one line, without comments and quotes, so that its form reads it as the loader."""
     value = settings[key]
-    is_in_form = key in KEYS_BY_KIND.get(section.partition(":")[0], ())
+    kind = section.partition(":")[0]
+    is_in_form = key in KEYS_BY_KIND.get(kind, ()) or kind == RULES_SECTION
     form = find_forms(section, {"when": settings.get("when")}).get(key) if is_in_form else None
     if form not in (Form.WORD, Form.LIST, Form.SERVERS):
         return value

@@ -107,7 +107,7 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
     monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MIN_CROWDED_CHILDREN", CROWDED)
-    monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
+    monkeypatch.setattr("zkdash.features.forecast.checks.is_near_max_buffer", lambda size_bytes: size_bytes > 8)
     tree.make("/public/notice", b"hello")
     tree.make(f"{HIDDEN}/zqchild", b"zqdata")
     for number in range(CROWDED):

@@ -189,8 +189,8 @@ def select_in_search(root, selector):
 def select_in_thresholds(folder, selector):
     sections = "".join(f"[zookeeper:{name}]\nservers = zk1\ntags = {text}\n" for name, text in TAGS.items())
     sections = sections.replace("[zookeeper:search-us]", "[zookeeper:search-us]\nformer_name = dev-search")
-    rules = Configured(folder)(f"{sections}[rules:some]\nclusters = {selector}\nznodes = off").rules
-    return {name for name in ALL if rules.for_cluster(name)["znodes"] is None}
+    rules = Configured(folder)(f"{sections}[rules:some]\nclusters = {selector}\napp_behind = off").rules
+    return {name for name in ALL if rules.for_cluster(name)["app-behind"] is None}
 
 
 @pytest.mark.parametrize(("number", "selector"), list(enumerate(TABLE)))

@@ -56,7 +56,7 @@ async def test_count_of_a_limited_visitor_keeps_forecasts_about_what_they_cannot
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("zkdash.znodes.usage.MIN_CROWDED_CHILDREN", 4)
-    monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
+    monkeypatch.setattr("zkdash.features.forecast.checks.is_near_max_buffer", lambda size_bytes: size_bytes > 8)
     for parent in ("/hidden/queue", "/partly/queue", "/public/queue"):
         for number in range(4):
             tree.make(f"{parent}/{number}")

@@ -8,10 +8,12 @@ import os
 import pytest
 
 from tests.config.test_saved import HOOK, ON, Home, refusal
+from zkdash.config import load
 from zkdash.config.rules import RuleConfig, default_rule_settings, parse, rule_options
 from zkdash.config.saving import save_edit
 from zkdash.features.alerts.rule_form import Line, RuleForm
 from zkdash.features.alerts.rule_page import read_topics
+from zkdash.replicas.comparison import hash_shared_config
 from zkdash.rules.catalog import incident_types
 
 TWO_PATHS = "[zookeeper:a]\nservers = zk/a\n[zookeeper:b]\nservers = zk/b\n[zookeeper:other]\nservers = zk2\n"
@@ -236,3 +238,11 @@ def test_form_opens_a_limit_that_somebody_has_commented(home):
 
     form = RuleForm.for_saved(home.start(), rule_options()["heap"])
     assert [(line.cluster, line.warning) for line in form.lines] == [("*", "80"), ("prod", "70")]
+
+
+def test_replicas_with_the_same_rules_in_other_files_agree(tmp_path):
+    def hash_config(name, listen):
+        (tmp_path / name).write_text(f"{TWO_PATHS}[rules]\nheap = off\n")
+        return hash_shared_config(load([tmp_path / name], {"HOME": str(tmp_path)}, listen=listen))
+
+    assert hash_config("a.conf", "127.0.0.1:1") == hash_config("b.conf", "127.0.0.1:2")

@@ -84,7 +84,7 @@ def test_warning_needs_confirmation_and_an_unused_cluster_can_be_corrected(zkdas
 
     warned = post(dash, **form, do="save-untested")
     assert "isn't a wildcard" in Page(warned.text).line
-    assert "Save anyway" in warned.text
+    assert "Add anyway" in warned.text
     assert post(dash, **form, do="save-despite-warnings").status == 303
 
     dash.configure(f"{CONFIG}[zookeeper:prod]\nservers = {link.address}\n")

@@ -69,6 +69,7 @@ def hash_shared_config(config: Config) -> str:
         "kubernetes",
         "kubernetes_names",
         "origin",
+        "listen_argument",
     }
     shared_settings = {
         setting.name: getattr(config, setting.name)
@@ -76,6 +77,7 @@ def hash_shared_config(config: Config) -> str:
         if setting.name not in per_replica_sections
     }
     shared_settings["samples"] = config.store.samples  # the only option of [store] that must be the same
+    shared_settings["rules"] = replace(config.rules, sources={})  # each replica may have its files elsewhere
     # Leave out servers from DNS (SRV records), because replicas may see a change at different times.
     shared_settings["clusters"] = [
         replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters

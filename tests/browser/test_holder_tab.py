@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 from kazoo.client import KazooClient
@@ -57,8 +58,15 @@ def test_holder_tab_keeps_its_content_when_the_znode_changes(
 
 
 def read_part(page: Page) -> str:
-    """Return the text of the tab, without what changes by itself: times, counts and the ports of clients."""
-    return re.sub(r"\b\d+( ?\w+ ago)?|just now", "", page.locator("#node-part").inner_text())
+    """Return the text of the tab, without what changes by itself: times, counts, ports, and a client's last request."""
+    text = re.sub(r"Last request\s+.*", "", page.locator("#node-part").inner_text())
+    return re.sub(r"\b\d[\d.,]*(\s(ms|s|min)\b)?( ago)?|just now", "", text)
+
+
+def equals_reload(page: Page, fresh: Page) -> bool:
+    fresh.goto(page.url)
+    expect(fresh.locator("[aria-busy]")).to_have_count(0)
+    return read_part(page) == read_part(fresh)
 
 
 @pytest.mark.long
@@ -94,11 +102,5 @@ def test_every_open_tab_equals_a_reload_after_a_restart_and_a_new_owner(tmp_path
                 expect(owner_tab.locator("#holder dl")).to_contain_text(hex_id(second.client_id[0]), timeout=60_000)
                 fresh = context.new_page()
                 for page in pages:
-                    fresh.goto(page.url)
-                    expect(fresh.locator("[aria-busy]")).to_have_count(0)
-                    dash.wait_for(
-                        lambda page=page: page.wait_for_timeout(100) or read_part(page) == read_part(fresh),
-                        30,
-                        page.url,
-                    )
+                    dash.wait_for(partial(equals_reload, page, fresh), 30, page.url)
                     assert page.evaluate("window.neverReloaded"), page.url

@@ -11,6 +11,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
+from zkdash.common.clock import now_ms
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.znodes import holders
 from zkdash.znodes.holders import (
@@ -107,7 +108,7 @@ class Container:
     def __init__(self, *servers: tuple[str, int], answer: bytes | None = None, **options: Any) -> None:
         self.config = ClusterConfig("c", servers, **options)
         self.name = self.label = "c"
-        self.status = SimpleNamespace(server=f"{servers[-1][0]}:{servers[-1][1]}")
+        self.status = SimpleNamespace(server=f"{servers[-1][0]}:{servers[-1][1]}", since=0)
         self.ZooKeeper = SimpleNamespace(Client=self)
         self.told = answer
         self.members = None
@@ -161,6 +162,18 @@ async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatc
     await until(lambda: not asking._cache)
     await asking.find_owner(reader, "/a")
     assert len(servers.asked) == 8
+    await asking.stop()
+
+
+async def test_answers_from_before_a_reconnect_are_outwaited(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers, reader, asking = Servers(monkeypatch), reader_of_three(), ServerQueries(ttl_s=0.3)
+    servers.gate.set()
+    servers.refusing = {f"{host}:{port}" for host, port in THREE}
+    assert not (await asking.find_owner(reader, "/a")).heard
+
+    servers.refusing = set()
+    reader.status.since = now_ms() + 1
+    assert (await asking.find_owner(reader, "/a")).heard
     await asking.stop()
 
 

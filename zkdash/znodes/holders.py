@@ -14,6 +14,7 @@ from typing import Any, cast
 
 from kazoo.exceptions import NoNodeError
 
+from zkdash.common.clock import now_ms
 from zkdash.common.paths import to_relative_path
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache
@@ -38,6 +39,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 
 ANSWER_TTL_S = 5.0
 """How long answers are cached."""
+_EXPIRY_MARGIN_S = 0.05
 MAX_OTHER_EPHEMERALS = 200
 MAX_WATCHERS = 500
 
@@ -48,6 +50,7 @@ class ServerQueries(Service):
     def __init__(self, ttl_s: float = ANSWER_TTL_S) -> None:
         self._ttl_s = ttl_s
         self._cache = TimedCache[Any]()
+        self._answered_at_by_cluster: dict[str, int] = {}
 
     async def start(self) -> None:
         """Do nothing, because servers are only queried on request."""
@@ -66,6 +69,7 @@ class ServerQueries(Service):
             return HolderReport(path=path, kind=kind)
 
         session = stat.ephemeralOwner & UNSIGNED_64
+        await self._outwait_answers_before(cluster, max(stat.ctime, cluster.status.since))
         members = await self.members(cluster)
         connections, dumps = await asyncio.gather(
             self.ask_all(cluster, members, Command.CONS), self.dump(cluster, members.targets)
@@ -81,6 +85,13 @@ class ServerQueries(Service):
             dumps=_select_answers(dumps),
             missing_answers=missing_answers,
         )
+
+    async def _outwait_answers_before(self, cluster: ClusterReader, changed_at: int) -> None:
+        """Cached answers don't know a newer owner, or a server's restart. Dropping them would lift their rate limit."""
+        answered_at = self._answered_at_by_cluster.get(cluster.name, 0)
+        age_s = (now_ms() - answered_at) / 1000
+        if answered_at < changed_at and 0 <= age_s < self._ttl_s:
+            await asyncio.sleep(self._ttl_s - age_s + _EXPIRY_MARGIN_S)
 
     async def find_watchers(self, cluster: ClusterReader, path: str) -> WatcherReport:
         """Return the sessions that watch a path, even a missing one. Raises InvalidPath and ClusterUnavailable."""
@@ -150,8 +161,13 @@ class ServerQueries(Service):
     async def _ask(
         self, cluster: ClusterReader, target: CommandTarget, command: Command
     ) -> CommandAnswer | CommandFailure:
+        async def ask_server() -> CommandAnswer | CommandFailure:
+            reply = await ask(target, command)
+            self._answered_at_by_cluster[cluster.name] = now_ms()
+            return reply
+
         key = cluster.config, target, command
-        answer: CommandAnswer | CommandFailure = await self._cache.get(key, lambda: ask(target, command), self._ttl_s)
+        answer: CommandAnswer | CommandFailure = await self._cache.get(key, ask_server, self._ttl_s)
         return answer
 
 

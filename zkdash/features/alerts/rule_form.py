@@ -200,9 +200,8 @@ class RuleForm:
             raise InvalidLine("cluster", "This cluster no longer exists. Remove its line.")
         if file := self.find_file(line.cluster):
             raise InvalidLine("cluster", f"{file} sets this, so change it there.")
-        if others := {each.cluster for each in self.lines}.intersection(self.list_covered(line.cluster)) - {
-            line.cluster
-        }:
+        other_lines = {each.cluster for each in self.lines} - {line.cluster}
+        if others := other_lines.intersection(self.list_covered(line.cluster)):
             raise InvalidLine("cluster", f"The line of {min(others)} covers the same servers. Remove one.")
 
     def _is_changed(self, line: Line) -> bool:
@@ -227,9 +226,8 @@ class RuleForm:
             if line.cluster in texts and self._is_changed(line):
                 section = self._sections.get(line.cluster, "")
                 settings = {"clusters": line.cluster, self.rule.key: texts[line.cluster]}
-                yield Edit(
-                    section or self._name_section(line.cluster), settings, section, stamp_of(self.config, section)
-                )
+                name = section or self._name_section(line.cluster)
+                yield Edit(name, settings, section, stamp_of(self.config, section))
 
     def _name_section(self, cluster: str) -> str:
         """Two admins choose the same name, so that the second is refused. A renamed cluster keeps its sections."""

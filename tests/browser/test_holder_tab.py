@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -58,9 +60,28 @@ def test_holder_tab_keeps_its_content_when_the_znode_changes(
 
 
 def read_part(page: Page) -> str:
-    """Return the text of the tab, without what changes by itself: times, counts, ports, and a client's last request."""
-    text = re.sub(r"Last request\s+.*", "", page.locator("#node-part").inner_text())
-    return re.sub(r"\b\d[\d.,]*(\s(ms|s|min)\b)?( ago)?|just now", "", text)
+    """Return the text of the tab, without what changes by itself: times, counts and the ports of clients."""
+    return re.sub(r"\b\d[\d.,]*(\s(ms|s|min)\b)?( ago)?|just now", "", page.locator("#node-part").inner_text())
+
+
+@contextmanager
+def repeating_a_transaction(client: KazooClient) -> Iterator[None]:
+    """Keep the client's last request the same. An idle one would ping."""
+
+    def repeat() -> None:
+        while not is_done.wait(0.2):
+            transaction = client.transaction()
+            transaction.check("/", -1)
+            transaction.commit()
+
+    is_done = threading.Event()
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join()
 
 
 def equals_reload(page: Page, fresh: Page) -> bool:
@@ -92,7 +113,7 @@ def test_every_open_tab_equals_a_reload_after_a_restart_and_a_new_owner(tmp_path
             server.kill()
             dash.wait_state("znodes-test", "SUSPENDED")
             server.start()
-            with kazoo_client(server.address) as second:
+            with kazoo_client(server.address) as second, repeating_a_transaction(second):
                 takeover = second.transaction()
                 takeover.delete("/mine")
                 takeover.create("/mine", b"second", ephemeral=True)

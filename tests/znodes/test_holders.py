@@ -11,7 +11,6 @@ from kazoo.protocol.states import ZnodeStat
 
 from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from zkdash.common.clock import now_ms
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.znodes import holders
 from zkdash.znodes.holders import (
@@ -131,6 +130,7 @@ class Servers:
         self.asked: list[tuple[str, Command]] = []
         self.gate = asyncio.Event()
         self.refusing: set[str] = set()
+        self.connections = b" /h:1[1](queued=0,sid=0x100)\n"
         monkeypatch.setattr(holders, "ask", self.ask)
 
     async def ask(self, target: CommandTarget, command: Command) -> CommandAnswer | CommandFailure:
@@ -138,7 +138,7 @@ class Servers:
         await self.gate.wait()
         if target.name in self.refusing:
             return CommandFailure(target.name, command, FailureReason.UNREACHABLE, "connection refused")
-        said = {Command.CONS: b" /h:1[1](queued=0,sid=0x100)\n", Command.DUMP: dump("/a").body, Command.WCHP: b"\n"}
+        said = {Command.CONS: self.connections, Command.DUMP: dump("/a").body, Command.WCHP: b"\n"}
         return CommandAnswer(target.name, command, Transport.WORD, said[command], 1)
 
 
@@ -165,15 +165,26 @@ async def test_concurrent_viewers_share_one_query(monkeypatch: pytest.MonkeyPatc
     await asking.stop()
 
 
-async def test_answers_from_before_a_reconnect_are_outwaited(monkeypatch: pytest.MonkeyPatch) -> None:
-    servers, reader, asking = Servers(monkeypatch), reader_of_three(), ServerQueries(ttl_s=0.3)
+async def test_answers_from_before_a_reconnect_are_not_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers, reader, asking = Servers(monkeypatch), reader_of_three(), ServerQueries()
     servers.gate.set()
     servers.refusing = {f"{host}:{port}" for host, port in THREE}
     assert not (await asking.find_owner(reader, "/a")).heard
 
     servers.refusing = set()
-    reader.status.since = now_ms() + 1
+    reader.status.since += 1
     assert (await asking.find_owner(reader, "/a")).heard
+    await asking.stop()
+
+
+async def test_client_is_not_called_disconnected_because_it_is_newer_than_the_cache(monkeypatch) -> None:
+    servers, reader, asking = Servers(monkeypatch), reader_of_three(), ServerQueries(ttl_s=0.3)
+    servers.gate.set()
+    with_owner, servers.connections = servers.connections, b" /h:2[1](queued=0,sid=0x200)\n"
+    await asking.ask_all(reader, await asking.members(reader), Command.CONS)
+
+    servers.connections = with_owner
+    assert (await asking.find_owner(reader, "/a")).seats
     await asking.stop()
 
 

@@ -39,7 +39,6 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 
 ANSWER_TTL_S = 5.0
 """How long answers are cached."""
-_EXPIRY_MARGIN_S = 0.05
 MAX_OTHER_EPHEMERALS = 200
 MAX_WATCHERS = 500
 
@@ -50,7 +49,6 @@ class ServerQueries(Service):
     def __init__(self, ttl_s: float = ANSWER_TTL_S) -> None:
         self._ttl_s = ttl_s
         self._cache = TimedCache[Any]()
-        self._answered_at_by_cluster: dict[str, int] = {}
 
     async def start(self) -> None:
         """Do nothing, because servers are only queried on request."""
@@ -68,8 +66,15 @@ class ServerQueries(Service):
         if not is_ephemeral(stat.ephemeralOwner):
             return HolderReport(path=path, kind=kind)
 
-        session = stat.ephemeralOwner & UNSIGNED_64
-        await self._outwait_answers_before(cluster, max(stat.ctime, cluster.status.since))
+        session, asked_at = stat.ephemeralOwner & UNSIGNED_64, now_ms()
+        report = await self._ask_for_owner(cluster, path, kind, session)
+        is_from_cache = report.at is not None and report.at < asked_at
+        if report.heard and not report.seats and is_from_cache:  # the client may be newer than these answers
+            await asyncio.sleep(self._ttl_s)  # asking at once would lift the limit on requests to the servers
+            return await self._ask_for_owner(cluster, path, kind, session)
+        return report
+
+    async def _ask_for_owner(self, cluster: ClusterReader, path: str, kind: str, session: int) -> HolderReport:
         members = await self.members(cluster)
         connections, dumps = await asyncio.gather(
             self.ask_all(cluster, members, Command.CONS), self.dump(cluster, members.targets)
@@ -85,13 +90,6 @@ class ServerQueries(Service):
             dumps=_select_answers(dumps),
             missing_answers=missing_answers,
         )
-
-    async def _outwait_answers_before(self, cluster: ClusterReader, changed_at: int) -> None:
-        """Cached answers don't know a newer owner, or a server's restart. Dropping them would lift their rate limit."""
-        answered_at = self._answered_at_by_cluster.get(cluster.name, 0)
-        age_s = (now_ms() - answered_at) / 1000
-        if answered_at < changed_at and 0 <= age_s < self._ttl_s:
-            await asyncio.sleep(self._ttl_s - age_s + _EXPIRY_MARGIN_S)
 
     async def find_watchers(self, cluster: ClusterReader, path: str) -> WatcherReport:
         """Return the sessions that watch a path, even a missing one. Raises InvalidPath and ClusterUnavailable."""
@@ -161,13 +159,8 @@ class ServerQueries(Service):
     async def _ask(
         self, cluster: ClusterReader, target: CommandTarget, command: Command
     ) -> CommandAnswer | CommandFailure:
-        async def ask_server() -> CommandAnswer | CommandFailure:
-            reply = await ask(target, command)
-            self._answered_at_by_cluster[cluster.name] = now_ms()
-            return reply
-
-        key = cluster.config, target, command
-        answer: CommandAnswer | CommandFailure = await self._cache.get(key, ask_server, self._ttl_s)
+        key = cluster.config, cluster.status.since, target, command  # a restart may have changed the whitelist
+        answer: CommandAnswer | CommandFailure = await self._cache.get(key, lambda: ask(target, command), self._ttl_s)
         return answer
 
 

@@ -260,6 +260,7 @@ class AccessService(Service):
 
         self.passwords = Passwords()
         self.users = Users()
+        self._users_at_last_load: tuple[User, ...] = ()
         self._handled_file_change_at: int | None = None
         """The change time (UTC ms) of the last users file for which `_revoke_access_of_removed_users` has run."""
         self.provider: Provider | None = None
@@ -755,10 +756,13 @@ class AccessService(Service):
             L.warning("Sessions can't be saved.", struct_data={"error": f"{error}"})
 
     async def _load_changes_of_replicas(self) -> None:
-        if self._store.is_sqlite:
+        """With SQLite, only `zkdash user` writes beside this process, when it changes the users."""
+        users = self.users.all
+        if self._store.is_sqlite and users == self._users_at_last_load:
             return
         have_sessions_ended = await self.sessions.refresh()
         have_tokens_ended = await self.tokens.refresh()
+        self._users_at_last_load = users
         if have_sessions_ended or have_tokens_ended:
             self._bus.publish(ACCESS_CHANGED)
         if self.config.sign_in == "oidc":

@@ -30,14 +30,23 @@ def change(sender, user, action, role=""):
 
 
 def test_link_looks_like_a_hash_and_ends():
-    link = make_link(now=0)
-    user = User("bob", link.hash)
+    link = make_link("ädá", now=0)
+    user, admins = User("bob", link.hash), {"ädá": User("ädá", "", ("role:admin",))}.get
 
     assert ARGON2_HASH.fullmatch(link.hash)
+    assert ARGON2_HASH.fullmatch(make_link("ä" * 100, now=0).hash)
     assert link.secret not in link.hash
-    assert is_valid_link(user, link.secret, now=LIFETIME_S * 1000 - 1)
-    assert not is_valid_link(user, link.secret, now=LIFETIME_S * 1000)
-    assert not is_valid_link(user, link.hash.rpartition("$")[2], now=0)
+    assert is_valid_link(user, link.secret, admins, now=LIFETIME_S * 1000 - 1)
+    assert not is_valid_link(user, link.secret, admins, now=LIFETIME_S * 1000)
+    assert not is_valid_link(user, link.hash.rpartition("$")[2], admins, now=0)
+
+
+def test_link_ends_when_its_maker_is_removed(team):
+    link = team.read_link(change(team.invite("leaver", "admin"), "puppet", "add", "admin"))
+    team.ada.post("/account/remove", {"user": "leaver"})
+
+    assert team.choose_password(team.visitor(), link).status == 400
+    assert "Link expired" in team.ada.get(USERS).text.partition(">puppet<")[2].partition("</tr>")[0]
 
 
 def test_link_works_once_and_its_secret_is_nowhere(team):
@@ -172,3 +181,13 @@ def test_command_says_the_role_and_is_audited(team, monkeypatch, capsys):
 
     assert run("role", "fay") == "admin\n"
     assert team.sign_in("fay").get("/audit").text.count("with: zkdash user") == 2
+
+
+def test_name_that_the_command_removes_and_adds_at_once_inherits_no_token(team, monkeypatch):
+    script = team.create_token(team.invite("gus", "operator"), "operator")
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{PASSWORD}\n"))
+    for action in ("remove", "add"):
+        assert main(["user", action, "gus", "-c", str(team.dash.config_file)]) == 0
+    team.sign_in("gus")
+
+    team.dash.wait_for(lambda: script.get("/api/v1/clusters").status == 401, 0, "the end of the token")

@@ -44,7 +44,8 @@ async def submit_link_form(request: web.Request) -> web.Response:
     code = form["code"].rpartition("#")[2]
     await dashboard.access.reload_users()
     user = dashboard.access.users.get(Query(request, ("user",)).text("user"))
-    if user is None or not is_valid_link(user, code, now_ms()) or explain_why_no_passwords(dashboard.config):
+    is_valid = user is not None and is_valid_link(user, code, dashboard.access.users.get, now_ms())
+    if user is None or not is_valid or explain_why_no_passwords(dashboard.config):
         return _render_link_form(request, "", {"code": "This link no longer works"})
     if problems := _check_new_password(form):
         return _render_link_form(request, code, problems)

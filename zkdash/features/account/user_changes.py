@@ -72,7 +72,7 @@ async def _add(request: web.Request, name: str, role: str) -> web.Response:
     if problem := _find_problem_of_name(name, {user.name: user for user in access.users.all}):
         return await render_users(request, status=400, dialog="add", problem=problem)
 
-    link = make_link(now_ms())
+    link = make_link(require_account(request).name, now_ms())
     await clear_name(request, access.normalize(name))
     await change_users(request, add)
     await write_audit_entry(request, "person-add", name, role=role)
@@ -110,7 +110,7 @@ async def _reset_password(request: web.Request, user: User, *, revokes_tokens: b
         users[user.name] = replace(require_user(users, user.name), hash=link.hash)
 
     access = request.app[ZKDASH].access
-    link = make_link(now_ms())
+    link = make_link(require_account(request).name, now_ms())
     await change_users(request, change)
     await write_audit_entry(request, "password-reset", user.name)
     for token in access.tokens.list_entries(access.normalize(user.name)) if revokes_tokens else ():

@@ -112,7 +112,7 @@ def _build_members(request: web.Request, stored: _StoredFacts) -> list[Member]:
         return Member(
             name=name,
             permissions=access.permissions(name, groups_by_name[name]) if name in groups_by_name else None,
-            link_ends_at=find_link_end(user) if user else None,
+            link_ends_at=find_link_end(user, access.users.get) if user else None,
             sessions=[each for each in access.sessions.list_entries(name) if access.is_session_valid(each)],
             tokens=[
                 token if reader.may_read_name(token.name) else replace(token, name=NO_PERMISSION)

@@ -34,8 +34,7 @@ MAX_REMOVAL_FIELDS = 501
 async def show_removal(request: web.Request) -> web.Response:
     """GET /account/remove?user="""
     name = _require_other_user(request, Query(request, ("user",)).text("user"))
-    members = await list_members(request)
-    owner = next((owner for owner in members if owner.name == name), None)
+    owner = next((owner for owner in await list_members(request) if owner.name == name), None)
     if owner is None:
         raise web.HTTPNotFound(text=f"“{name}” has no sessions, tokens, share links or saved views.")
 
@@ -46,7 +45,6 @@ async def show_removal(request: web.Request) -> web.Response:
         request,
         "account/remove.html",
         owner=owner,
-        members=members,
         views=views,
         keeps_account=keeps_account,
         sign_in=config.access.sign_in,

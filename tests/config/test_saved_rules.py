@@ -246,3 +246,8 @@ def test_replicas_with_the_same_rules_in_other_files_agree(tmp_path):
         return hash_shared_config(load([tmp_path / name], {"HOME": str(tmp_path)}, listen=listen))
 
     assert hash_config("a.conf", "127.0.0.1:1") == hash_config("b.conf", "127.0.0.1:2")
+
+
+def test_advice_does_not_offer_the_defaults_as_a_cluster(home):
+    (warning,) = home.reload("[zookeeper]\nadmin = off\n[status:shop]\nclusters = gone\n").warnings
+    assert warning.endswith("there are prod, dev")

@@ -232,7 +232,9 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
 
 def _list_present_names(document: Document) -> list[str]:
     """Return the clusters that advice may offer: no former names."""
-    return [section.rpartition(":")[2] for section in document.values if find_section_kind(section) == "zookeeper"]
+    sections = [section for section in document.values if find_section_kind(section) == "zookeeper"]
+    has_only_defaults = not document.has("zookeeper", "servers") and not document.has("zookeeper", "z_path")
+    return [section.rpartition(":")[2] for section in sections if section != "zookeeper" or not has_only_defaults]
 
 
 def _list_cluster_labels(document: Document) -> list[str]:

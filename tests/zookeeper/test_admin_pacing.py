@@ -116,7 +116,7 @@ async def test_search_for_writers_pauses_and_says_so(monkeypatch):
     monkeypatch.setattr("zkdash.znodes.holders.ask", ask)
     monkeypatch.setattr("zkdash.znodes.holders.ServerQueries.members", AsyncMock(return_value=Members((TARGET,))))
     monkeypatch.setattr("zkdash.features.recorder.writers.MAX_PAUSE_S", 0)
-    writers = WriterLookup(SimpleNamespace(name="prod", label="prod", config=None))
+    writers = WriterLookup(SimpleNamespace(name="prod", label="prod", config=None, status=SimpleNamespace(since=0)))
     for zxid in (1, 2):
         await writers.find_by_zxid({zxid})
     await writers.stop()

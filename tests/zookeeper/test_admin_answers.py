@@ -48,6 +48,11 @@ def test_connections_of_text() -> None:
     assert second == ClientConnection(SECOND, "[0:0:0:0:0:0:0:1]:4711", None, None, "", 0, 4, 3)
 
 
+def test_request_that_the_server_has_no_name_for_is_unknown() -> None:
+    answer = said(Command.CONS, CONS.replace(b"lop=GETC", b"lop=null"))
+    assert [connection.last_operation for connection in parse_connections(answer)] == ["", ""]
+
+
 def test_connections_of_clickhouse_keeper() -> None:
     line = b" 10.0.0.7:52163(recved=4,sent=3,sid=0x1b,lop=List,est=1636454787393,to=30000,lzxid=0x0,lresp=0,llat=2)\n"
     (one,) = parse_connections(said(Command.CONS, line))

@@ -23,6 +23,8 @@ _MAX_NUMBER_DIGITS = 20
 MAX_TIMESTAMP_MS = 253_402_300_799_999
 """The end of the year 9999."""
 MAX_ADDRESS_CHARS = 200
+UNKNOWN_OPERATIONS = ("NA", "null")
+"""What a server reports before a connection's first request, and for requests that it has no name for."""
 _MAX_OPERATION_CHARS = 40
 _MAX_HEX_DIGITS = 16
 _HEX_DIGITS = b"0123456789abcdef"
@@ -206,7 +208,7 @@ def remove_interest_flags(client: str) -> str:
 
 
 def _parse_operation(value: object) -> str:
-    return value[:_MAX_OPERATION_CHARS] if isinstance(value, str) and value != "NA" else ""
+    return value[:_MAX_OPERATION_CHARS] if isinstance(value, str) and value not in UNKNOWN_OPERATIONS else ""
 
 
 def _parse_number(value: object) -> int | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -12,6 +13,7 @@ from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.refusals import do_all_refuse_mntr, find_refusals, find_refusals_in_report
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.web.core.rendering import environment
 from zkdash.znodes.holders import MissingAnswer, ServersReport
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, CommandFailure, FailureReason
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
@@ -107,3 +109,14 @@ def test_only_a_refused_wchp_is_added_to_the_line() -> None:
     refusals = find_refusals_in_report(None, ServersReport(gaps=refused(SERVERS, "wchp")))
     assert refusals is not None
     assert refusals.line == f"{LINE},wchp"
+
+
+@pytest.mark.parametrize(("word", "was_asked_for"), [("cons", False), ("wchp", True)])
+def test_first_advice_offers_wchp_and_its_refusal_is_not_folded(word: str, was_asked_for: bool) -> None:
+    refusals = find_refusals_in_report(None, ServersReport(gaps=refused(SERVERS, word)))
+    macros: Any = environment().get_template("components/enable.html").module
+    html = macros.enable_fold("More", refusals, "more")
+
+    assert ("Optional: append <code>,wchp</code>" in html) is not was_asked_for
+    assert ('id="more" open' in html) is was_asked_for
+    assert "can briefly block a server" in html

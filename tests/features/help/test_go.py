@@ -323,6 +323,7 @@ async def test_path_is_not_found_only_where_it_was_looked_for(own_site: Site, mo
     for typed in ("/hbase/master", "prod+/hbase/master"):
         assert "Znode /hbase/master not found in prod." in await search(typed)
         assert "start with /" not in await search(typed)
+        assert "/search?name=master&amp;cluster=prod&amp;run=again" in await own_site.text(f"/go?q={typed}")
     assert "not found" not in await search("staging+/hbase/master")
 
     for error, note in ((NoAuthError, "no permission"), (TimeoutError, "timed out")):

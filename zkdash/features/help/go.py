@@ -95,8 +95,7 @@ async def show_results(request: web.Request) -> web.Response:
         note = f"Showing the first {MAX_SWITCHER_CLUSTERS}. Type a name to find other clusters." if is_cut_off else ""
     else:
         path_search = await _search_path(request, visible_clusters, current_cluster, typed_text)
-        znode_hits = path_search.hits if path_search else ()
-        hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text, znode_hits)
+        hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text, path_search)
         note = path_search.note if path_search else ""
     hits_by_kind = {title: hits for title, hits in hits_by_kind.items() if hits}
 
@@ -119,7 +118,7 @@ async def _search_all_kinds(
     visible_clusters: list[ClusterReader],
     current_cluster: ClusterReader | None,
     typed_text: str,
-    znode_hits: tuple[Hit, ...],
+    path_search: PathSearch | None,
 ) -> dict[str, tuple[Hit, ...]]:
     """Return the results of every kind, by the title of their group."""
     viewer = visible_to(request)
@@ -146,7 +145,7 @@ async def _search_all_kinds(
         }
 
     return hits_by_kind | {
-        "Znodes": znode_hits,
+        "Znodes": path_search.hits if path_search else (),
         "In applications": await select_best(await _find_application_parts(dashboard, visible_clusters, typed_text)),
         "Servers": await select_best(_list_server_hits(dashboard, visible_clusters, typed_text)),
         "Clients": await _find_clients(request, visible_clusters, current_cluster, typed_text),
@@ -155,7 +154,7 @@ async def _search_all_kinds(
         "Resolved alerts": await _find_incidents(viewer, typed_text, is_open=False),
         "Glossary": await select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
         "Manual": await select_best(_list_manual_hits(await asyncio.to_thread(load_manual_pages))),
-        "Search": () if znode_hits else _offer_full_search(typed_text, current_cluster),
+        "Search": _offer_full_search(typed_text, current_cluster, path_search),
     }
 
 
@@ -529,17 +528,25 @@ def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
         )
 
 
-def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -> tuple[Hit, ...]:
-    """Return links to the full search of znodes, which takes longer."""
-    if typed_text.startswith("/") or not urls.may_open(urls.url_for("/search")):
+def _offer_full_search(
+    typed_text: str, current_cluster: ClusterReader | None, path_search: PathSearch | None
+) -> tuple[Hit, ...]:
+    """Return links to the full search of znodes, which takes longer. For a missing path, it looks for the last name."""
+    if (path_search and path_search.hits) or not urls.may_open(urls.url_for("/search")):
         return ()
 
-    def offer(field: str, noun: str) -> Hit:
-        query = {field: typed_text, "cluster": current_cluster.name if current_cluster else None, "run": "again"}
+    def offer(field: str, noun: str, text: str, clusters: list[ClusterReader]) -> Hit:
+        query = {field: text, "cluster": [cluster.name for cluster in clusters], "run": "again"}
         href = urls.with_query(urls.url_for("/search"), query)
-        return Hit(f"Search znode {noun} for “{typed_text}”", href, "reads the whole tree")
+        return Hit(f"Search znode {noun} for “{escape_invisible(text)}”", href, "reads the whole tree")
 
-    return offer("name", "names"), offer("data", "data")
+    if path_search and path_search.clusters:
+        name = path_search.path.rstrip("/").rpartition("/")[2].strip()
+        return (offer("name", "names", name, path_search.clusters),) if name else ()
+    if typed_text.startswith("/"):
+        return ()
+    clusters = [current_cluster] if current_cluster else []
+    return offer("name", "names", typed_text, clusters), offer("data", "data", typed_text, clusters)
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,6 +139,18 @@ def test_url_of_a_deep_znode_expands_the_tree_to_it(site: ZkDashProcess, page: P
     expect(page.locator("#value")).to_contain_text("deepest")
 
 
+def test_enter_in_the_filter_without_a_match_leads_to_the_search(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod/znodes"))
+    page.get_by_label("Filter or znode path").fill("MOTD ")
+    expect(page.locator("#tree-found")).to_contain_text("No matches")
+
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("link", name="Search all znodes")).to_be_focused()
+    page.keyboard.press("Enter")
+
+    expect(page.locator("#results")).to_contain_text("/apps/shop/motd")
+
+
 def test_slash_filters_the_tree_and_arrow_keys_show_each_znode(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/clusters/prod/znodes/apps/shop"))
     tree, shown = page.get_by_role("tree"), page.locator("#node-shown")

@@ -86,3 +86,17 @@ def test_missing_side_of_a_comparison_is_reported(shared_dash: ZkDashProcess, tr
     tree.make("/a", b"")
     _, end = compare(shared_dash, tree)
     assert (end["phase"], end["right"]["trouble"]) == ("failed", f"{tree.root}/b doesn't exist.")
+
+
+def test_relative_pattern_is_understood_and_one_that_ignores_nothing_is_named(
+    shared_dash: ZkDashProcess, tree: Tree
+) -> None:
+    tree.make("/a/long", b"1")
+    tree.make("/b/long", b"2")
+    query = {"left": f"prod:{tree.root}/a", "right": f"prod:{tree.root}/b", "ignore": "long\n/a/long"}
+
+    differences, end = compare(shared_dash, tree, ignore=query["ignore"])
+    page = Page(shared_dash.get(f"/compare?{urlencode(query)}").text).line
+
+    assert (differences, end["ignored"]) == ({}, 1)
+    assert "Nothing was ignored for /a/long. " in page

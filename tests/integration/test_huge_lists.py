@@ -5,6 +5,7 @@ import re
 from contextlib import nullcontext
 from html import unescape
 from unittest.mock import AsyncMock
+from urllib.parse import urlencode
 
 import aiohttp
 import pytest
@@ -13,16 +14,19 @@ import yaml
 from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.servers.trees import wide
 from tests.support.until import until
+from tests.support.website.html import Page
 from tests.support.website.signed import by_password, user
 from tests.support.website.site import running_site
 from tests.support.website.team_views import share_team_view
 from tests.support.website.visitors import browser
 from tests.support.website.watching import watched
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State
 from zkdash.features.recorder.changes import KnownZnode
 from zkdash.features.recorder.subtree import record_differences
 from zkdash.znodes.export import ExportOptions, export, refuse_huge_lists
 from zkdash.znodes.huge_lists import HugeListFound
+from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 pytestmark = pytest.mark.zookeeper
@@ -60,7 +64,6 @@ async def test_tree_offers_the_list_with_its_cost_but_not_in_a_team_view(site):
 
         page = await read(root, "/clusters/prod/znodes")
         assert "of free heap" in page
-        assert "View as JSON (about 10 MB of server heap)" in page
         listed = await read(root, find_link(page, "List children"))
 
     assert listed.count(f">{CHILD}<") == 2, "in the tree and in the table"
@@ -107,13 +110,36 @@ async def test_znode_and_export_are_refused_until_the_list_is_asked_for(site):
             assert CHILD in await read(root, f"{url}&run=whole")
         assert CHILD in await read(root, f"/api/v1/clusters/prod/export?path=/{CHILD}")
 
-        menu = await read(root, "/clusters/prod/znodes")
-        assert CHILD in await read(root, find_link(menu, "View as JSON"))
-        question = await root.get(find_link(menu, "without ACLs"))
+        question = await root.get("/clusters/prod/export?acl=0")
         assert question.status == 409
         exported = json.loads(await read(root, find_link(await question.text(), "Export anyway")))
 
     assert (len(exported["znodes"]), "acl" in exported["znodes"][0]) == (31, False)
+
+
+async def test_export_dialog_confirms_its_own_list_but_not_a_longer_one_below(site, tree):
+    async with browser(site, "root") as root:
+        dialog = (await read(root, "/clusters/prod/znodes")).partition('id="node-export"')[2].partition("</form>")[0]
+        assert "30 children. Listing them takes about 10 MB of free heap" in Page(dialog).line
+        url = "/clusters/prod/export?" + urlencode(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', dialog))
+        tree.make("/arrived-since")
+        assert CHILD in await read(root, url)
+
+        for number in range(40):
+            tree.make(f"/{CHILD}/queue/{number}")
+        question = await root.get(url)
+        assert (question.status, "/queue has 40 children" in Page(await question.text()).line) == (409, True)
+        assert "/queue/39" in await read(root, find_link(await question.text(), "Export anyway"))
+        assert (await root.get("/api/v1/clusters/prod/export?confirmed_children=40")).status == 400
+
+
+async def test_failed_export_of_a_huge_list_is_not_repeated_when_the_server_is_back(site, monkeypatch):
+    outage = ClusterUnavailable("prod", State.SUSPENDED, now_ms(), "closed")
+    monkeypatch.setattr("zkdash.features.znodes.api.refuse_huge_lists", AsyncMock(side_effect=outage))
+    async with browser(site, "root") as root:
+        usual, confirmed = [await root.get(f"/clusters/prod/export{query}") for query in ("", "?confirmed_children=30")]
+        assert (usual.status, confirmed.status) == (503, 503)
+        assert ['id="awaited"' in await response.text() for response in (usual, confirmed)] == [True, False]
 
 
 @pytest.mark.parametrize(("most", "is_refused"), [(29, True), (30, False)])

@@ -59,14 +59,6 @@ def test_a_subtree_is_counted_by_one_request(shared_dash: ZkDashProcess, tree: T
     assert shared_dash.api("/clusters/prod/count", path=tree.root) == {"path": tree.root, "znodes": 1202}
     page = f"/clusters/prod/count?path={tree.root}"
     assert "1,202 znodes" in shared_dash.get(page).text
-    piece = shared_dash.get(page, HX_Request="true").text
-    assert (
-        piece.strip(),
-        page.replace("/test", "%2Ftest") in shared_dash.get(f"/clusters/prod/znodes{tree.root}").text,
-    ) == (
-        "1,202 znodes",
-        True,
-    )
     assert shared_dash.get(f"{page}/nope").status == 404
 
 

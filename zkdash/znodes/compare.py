@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -49,6 +49,14 @@ class IgnoreRules:
     fields: tuple[str, ...] = ()
     acl: bool = True
     ephemerals: bool = True
+
+
+def compile_ignored_path(pattern: str) -> Callable[[str], bool]:
+    """Return a test of relative paths, such as /a/b. The pattern's outer slashes are optional. Raises BadPattern."""
+    glob = pattern.removeprefix("./").strip("/")
+    if not pattern.startswith("*"):  # */lock also matches /lock
+        glob = f"/{glob}"
+    return compile_name_matcher(glob, MatchMode.GLOB, case_sensitive=True)
 
 
 @dataclass(slots=True)
@@ -166,9 +174,8 @@ class CompareJob(Job):
         self._rules = rules
         self._charset = charset
         self.needs_charset = False
-        self._ignored_path_matchers = [
-            compile_name_matcher(pattern, MatchMode.GLOB, case_sensitive=True) for pattern in rules.paths
-        ]
+        self._matcher_by_pattern = {pattern: compile_ignored_path(pattern) for pattern in rules.paths}
+        self._used_patterns: set[str] = set()
         self._reset_sides()
         self.counts = Counts()
         self.undecided_count = 0
@@ -188,6 +195,15 @@ class CompareJob(Job):
     def can_recover(self) -> bool:
         are_both_connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
         return self.phase is Phase.FAILED and self.may_recover and self._is_disconnected and are_both_connected
+
+    @property
+    def is_root_missing(self) -> bool:
+        return self.phase is Phase.FAILED and any(side.is_missing for side in self.parts)
+
+    @property
+    def unused_patterns(self) -> list[str]:
+        """The patterns of ignored paths that haven't matched a compared znode so far."""
+        return [pattern for pattern in self._rules.paths if pattern not in self._used_patterns]
 
     def close(self) -> None:
         self.records.close()
@@ -209,9 +225,11 @@ class CompareJob(Job):
             self._is_disconnected = isinstance(error, ClusterUnavailable)
             if not self._last_compared_path:
                 # Nothing has been compared, so the next run starts over. Only the errors are kept.
-                errors = self.left.trouble, self.right.trouble
+                failed_sides = self.parts
                 self._reset_sides()
-                self.left.trouble, self.right.trouble = errors
+                for side, failed_side in zip(self.parts, failed_sides, strict=True):
+                    side.trouble = failed_side.trouble
+                    side.is_missing = failed_side.is_missing
         finally:
             self._flush_subtree_record()
             for side in self.parts:
@@ -225,6 +243,7 @@ class CompareJob(Job):
         before_resuming = replace(side)
         side.phase = Phase.RUNNING
         side.trouble = ""
+        side.is_missing = False
         side.waits = side.cluster.is_being_crawled
         self.notify_viewers()
         try:
@@ -244,7 +263,8 @@ class CompareJob(Job):
             if isinstance(error, NoNodeError) and resume_after:
                 return  # the subtree was deleted while the comparison was interrupted
             side.phase = Phase.FAILED
-            side.trouble = f"{side.root} doesn't exist." if isinstance(error, NoNodeError) else describe_failure(error)
+            side.is_missing = isinstance(error, NoNodeError)
+            side.trouble = f"{side.root} doesn't exist." if side.is_missing else describe_failure(error)
             raise
 
     async def _compare_znodes(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> None:
@@ -279,7 +299,8 @@ class CompareJob(Job):
         return not self.reads_huge_lists and znode.stat is not None and side.cluster.is_huge(znode.stat.numChildren)
 
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
-        if any(matches(path) for matches in self._ignored_path_matchers):
+        if patterns := [pattern for pattern, matches in self._matcher_by_pattern.items() if matches(path)]:
+            self._used_patterns.update(patterns)
             return True
         compares_ephemerals = self._rules.ephemerals
         if compares_ephemerals:

@@ -82,6 +82,18 @@ class Job(Version, ABC):
         return False
 
     @property
+    def is_root_missing(self) -> bool:
+        """Whether it had nothing to read, because the starting znode doesn't exist."""
+        return self.phase is Phase.FAILED and all(part.is_missing for part in self.parts)
+
+    @property
+    def can_resume(self) -> bool:
+        """Whether it has ended with znodes left to read."""
+        if self.phase not in (Phase.FAILED, Phase.STOPPED) or self.is_root_missing:
+            return False
+        return any(part.phase is not Phase.DONE and not part.is_missing for part in self.parts)
+
+    @property
     def is_whole(self) -> bool:
         """Whether it's known to leave out no huge list."""
         return self.reads_huge_lists or (self.phase is Phase.DONE and not any(part.huge_lists for part in self.parts))
@@ -297,6 +309,8 @@ class ReadSubtree:
     root: str
     phase: Phase = Phase.WAITING
     trouble: str = ""
+    is_missing: bool = False
+    """Whether it failed because `root` doesn't exist, or is hidden from the reader."""
     waits: bool = False
     denied: int = 0
     too_large: int = 0
@@ -390,6 +404,7 @@ class CrawlJob(Job):
         crawl.current_progress = NO_PROGRESS
         crawl.trouble = ""
         crawl.is_disconnected = False
+        crawl.is_missing = False
         crawl.waits = crawl.cluster.is_being_crawled
         crawl.phase = Phase.WAITING if crawl.waits else Phase.RUNNING
         self.notify_viewers()
@@ -406,6 +421,7 @@ class CrawlJob(Job):
             crawl.phase = Phase.FAILED
             crawl.trouble = describe_failure(error)
             crawl.is_disconnected = isinstance(error, ClusterUnavailable)
+            crawl.is_missing = isinstance(error, NoNodeError)
             if not crawl.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
                 crawl.frontier = None

@@ -82,6 +82,7 @@ function showMatchCount(count) {
   const search = new URL(link.href);
   search.searchParams.set("name", field.value.trim());
   link.href = search;
+  link.classList.toggle("button", count === 0 && searchState !== "running");
 }
 
 /** Keep the filter in the URL. As a fragment, it changes nothing that zkdash sends. */
@@ -140,7 +141,9 @@ field.addEventListener("keydown", (event) => {
     tree.querySelector('[tabindex="0"]').focus();
   } else if (["Enter", "ArrowDown"].includes(event.key) && !isPath() && !event.isComposing) {
     event.preventDefault();
-    moveTo(getFilterText() ? findMatchingRows()[0] : tree.querySelector('[tabindex="0"]'));
+    const row = getFilterText() ? findMatchingRows()[0] : tree.querySelector('[tabindex="0"]');
+    if (row) moveTo(row);
+    else note.querySelector("a")?.focus(); // The search reads the whole tree, so it takes a second Enter.
   }
 });
 field.form.addEventListener("submit", openPath);

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from zkdash.features.znodes.pages import _list_links_to_encoded_names
+from zkdash.features.znodes.pages import _list_links_from_missing_znode, _list_links_to_encoded_names
 from zkdash.features.znodes.search import SearchQuery
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.pages import find_page_after
@@ -39,6 +39,7 @@ async def test_name_typed_as_it_is_shown_leads_to_its_znode(typed: str, expected
     [
         ({"name": "lock*"}, "name_as=glob"),
         ({"data": "db*"}, "data_as=regex"),
+        ({"name": "lock "}, "?name=lock&amp;run=again"),
         ({"name": "lock"}, "Search the data for"),
         ({"name": "lock*", "name_as": "glob"}, "Try fewer criteria"),
     ],
@@ -47,3 +48,9 @@ def test_search_for_wildcards_as_text_offers_the_pattern(typed: dict[str, str], 
     query = SearchQuery(parse_search(typed), clusters=())
     job = SimpleNamespace(phase="done", parts=[])
     assert advice in fragment("znodes/_search_results.html", query=query, job=job, hits=[], page=1, pages=1)
+
+
+def test_missing_znode_offers_a_search_for_its_name() -> None:
+    cluster: Any = SimpleNamespace(name="c", label="C", config=SimpleNamespace(record=()))
+    links = dict(_list_links_from_missing_znode(cluster, "/shop/Config ", "/shop"))
+    assert links["Search for this name"] == "/search?name=Config&cluster=c&run=again"

@@ -57,10 +57,12 @@ from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
-from zkdash.zookeeper import paths
+from zkdash.zookeeper import ClusterUnavailable, paths
 
 MAX_WAIT_S = 3600
 MAX_EXPORTS = 10
+CONFIRMED_LIST_GROWTH = 1.1
+"""By this factor, a list may be longer than the one that was confirmed, because a queue grows meanwhile."""
 """How many exports may run at once. Each buffers some MiB for its client."""
 EXPORTS: web.AppKey[asyncio.Semaphore] = web.AppKey("exports")
 ZXID_DESCRIPTION = "A signed 64-bit number: epoch << 32 | counter."
@@ -370,10 +372,20 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
 
 
 async def download_export(request: web.Request) -> web.StreamResponse:
-    """GET /clusters/{name}/export: like the API, but errors are pages, and it asks before a huge list."""
-    check_for_unknown_parameters(request, allowed=ExportQuery.types())
+    """GET /clusters/{name}/export: like the API, but errors are pages, and it asks before a huge list.
+
+    The dialog's checkbox `with_acl` overrides `acl`. `confirmed_children` is the size of list that was agreed to.
+    """
+    check_for_unknown_parameters(request, allowed=[*ExportQuery.types(), "with_acl", "confirmed_children"])
     try:
         return await _export(request)
+    except ClusterUnavailable as error:
+        if "confirmed_children" not in request.query:
+            raise
+        # The usual page would repeat the request as soon as the server is back, and might crash it again.
+        raise web.HTTPServiceUnavailable(
+            text="The cluster didn't respond to the export. Check its servers' free heap before you try again."
+        ) from error
     except HugeListFound as huge:
         cluster = require_cluster(request)
         return render(
@@ -384,7 +396,9 @@ async def download_export(request: web.Request) -> web.StreamResponse:
             cluster=cluster,
             path=paths.from_text(Query(request).text("path", "/")),
             huge=huge,
-            whole_url=with_query(request.rel_url.raw_path, {**request.query, "run": "whole"}),
+            confirmed_url=with_query(
+                request.rel_url.raw_path, {**request.query, "confirmed_children": huge.child_count}
+            ),
         )
 
 
@@ -406,7 +420,7 @@ async def _export(request: web.Request) -> web.StreamResponse:
         path=path,
         format=query.choice("format", ExportFormat) or ExportFormat.JSON,
         stat=query.flag("stat", default=True),
-        acl=query.flag("acl", default=True),
+        acl=query.flag("acl", default=True) or query.flag("with_acl"),
     )
     wait_s = query.integer("wait", default=0, minimum=0, maximum=MAX_WAIT_S)
 
@@ -446,7 +460,12 @@ async def _stream_recorded_export(
 async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
-    bulk_reader = cluster.bulk(whole=asks_for_huge_lists(request))
+    confirmed_children = Query(request).integer("confirmed_children", default=0)
+    # Somebody who sees only some children has agreed to "at least" so many. A limit would reveal the real number.
+    is_open_ended = confirmed_children > 0 and not cluster.may_see_all(options.path)
+    bulk_reader = cluster.bulk(whole=asks_for_huge_lists(request) or is_open_ended)
+    bulk_reader.max_children = max(bulk_reader.max_children, confirmed_children * CONFIRMED_LIST_GROWTH)
+
     if options.format is ExportFormat.ZIP:
         znode_count = await bulk_reader.count_subtree(options.path)
         if znode_count is not None and znode_count > MAX_ZIPPED_ZNODES:

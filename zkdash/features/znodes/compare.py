@@ -11,14 +11,20 @@ from markupsafe import Markup
 
 from zkdash.common.moments import to_cluster_name
 from zkdash.common.words import listed
-from zkdash.features.znodes.crawls import ValuesByField, parse_page_number, read_result_page, run_page_crawl
-from zkdash.web.core import urls
+from zkdash.features.znodes.crawls import (
+    ValuesByField,
+    parse_page_number,
+    read_result_page,
+    render_root_not_found,
+    run_page_crawl,
+)
+from zkdash.web.core import ZKDASH, urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import VisibleClusters, visible_to
-from zkdash.znodes.compare import CompareJob, IgnoreRules
+from zkdash.znodes.compare import CompareJob, IgnoreRules, compile_ignored_path
 from zkdash.znodes.formats.text import CHARSETS
-from zkdash.znodes.patterns import BadPattern, MatchMode, compile_name_matcher
+from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
@@ -118,6 +124,9 @@ class CompareQuery:
         return f"Compared: {listed(compared)}. Not compared: {listed(not_compared)}."
 
     def render_elements(self, job: CompareJob) -> Mapping[str, Markup]:
+        if job.is_root_missing:
+            return render_root_not_found(job, "found")
+
         rows, paging_context = read_result_page(job.records, self.page, PAGE_SIZE)
         results = fragment(
             "znodes/_compare_results.html", query=self, job=job, rows=rows, charsets=CHARSETS, **paging_context
@@ -137,7 +146,7 @@ def parse_fields(fields: ValuesByField, clusters: VisibleClusters) -> tuple[Comp
     ignored_paths = _split_lines(fields, "ignore")
     for pattern in ignored_paths:
         try:
-            compile_name_matcher(pattern, MatchMode.GLOB)
+            compile_ignored_path(pattern)
         except BadPattern as error:
             problem_by_field["ignore"] = f"Ignored paths: {error}"
     for name in ("acl", "ephemerals"):
@@ -263,5 +272,6 @@ async def show_comparison(request: web.Request) -> web.StreamResponse:
         problems=problems,
         labels=label_by_cluster,
         sides=prefill_sides(sides, list(label_by_cluster)),
+        has_files=bool(request.app[ZKDASH].config.folders),
         **await run_page_crawl(request, query),
     )

@@ -19,6 +19,7 @@ from zkdash.web.core import Dashboard, Live, SitePart, urls
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import fragment
 from zkdash.znodes.jobs import J, Job, Jobs, ResultFile, create_with_huge_lists
 from zkdash.zookeeper import MAX_UNASKED_CHILDREN
 from zkdash.zookeeper.topics import CLUSTER_CONNECTED, CLUSTERS_CHANGED
@@ -57,6 +58,14 @@ class CrawlQuery(Protocol[J]):
 
     def url(self) -> str:
         """Return the URL of the page."""
+
+
+def render_root_not_found(job: Job, results_id: str) -> Mapping[str, Markup]:
+    """Return the elements of a page whose job `is_root_missing`."""
+    return {
+        "run": fragment("znodes/_root_not_found.html", job=job),
+        results_id: Markup('<div id="{}" hidden></div>').format(results_id),
+    }
 
 
 async def run_page_crawl(request: web.Request, query: CrawlQuery[J] | None) -> Mapping[str, Any]:

@@ -414,6 +414,8 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
         links.append(
             (f"Up to {escape_invisible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor))
         )
+        search = {"name": paths.last_name(path).strip(), "cluster": cluster.name, "run": "again"}
+        links.append(("Search for this name", urls.with_query(urls.url_for("/search"), search)))
     if not shows_past_moment:
         links.append((f"Summary of {cluster.label}", cluster_url))
     links.append(("All clusters", urls.url_for("/")))

@@ -9,9 +9,15 @@ from typing import Any
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.features.znodes.crawls import ValuesByField, parse_page_number, read_result_page, run_page_crawl
+from zkdash.features.znodes.crawls import (
+    ValuesByField,
+    parse_page_number,
+    read_result_page,
+    render_root_not_found,
+    run_page_crawl,
+)
 from zkdash.features.znodes.view import MAX_FIND_CHARS
-from zkdash.web.core import urls
+from zkdash.web.core import ZKDASH, urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.selectors import select_names
@@ -79,6 +85,9 @@ class SearchQuery:
         return self.url(page=None, run="again", **changes) if changes else ""
 
     def render_elements(self, job: SearchJob) -> Mapping[str, Markup]:
+        if job.is_root_missing:
+            return render_root_not_found(job, "results")
+
         hits, paging_context = read_result_page(job.hits, self.page, PAGE_SIZE)
         return {
             "run": fragment("znodes/_search_run.html", query=self, job=job, total=paging_context["total"]),
@@ -147,6 +156,7 @@ async def show_search(request: web.Request) -> web.StreamResponse:
         labels={cluster.name: cluster.label for cluster in clusters_and_past_moments},
         chosen=chosen_names,
         is_submitted_empty=was_submitted and not parsed.search.has_criteria,
+        has_files=bool(request.app[ZKDASH].config.folders),
         **await run_page_crawl(request, query),
     )
 

@@ -11,10 +11,10 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.features.slowness.pages import SLOWNESS
-from zkdash.features.znodes.crawls import run_page_crawl
+from zkdash.features.znodes.crawls import render_root_not_found, run_page_crawl
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import fragment, is_partial, render
+from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.treemap import squarify
@@ -63,6 +63,9 @@ class UsageQuery:
         return urls.with_query(f"{urls.url_for_cluster(self.cluster.name)}/usage", self.parameters(**changes))
 
     def render_elements(self, job: UsageJob) -> Mapping[str, Markup]:
+        if job.is_root_missing:
+            return render_root_not_found(job, "found")
+
         usage = job.usage
         largest_children = usage.find_largest_children(self.by)
         results = fragment(
@@ -137,10 +140,10 @@ async def show_usage(request: web.Request) -> web.StreamResponse:
 
 
 async def show_count(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/count?path=: the number of znodes, read with one request. htmx gets only the number."""
+    """GET /clusters/{name}/count?path=: the number of znodes, read with one request."""
     cluster = require_cluster(request)
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
     znode_count = await cluster.count(path)
 
-    template = "znodes/_count.html" if is_partial(request) else "znodes/count_page.html"
-    return render(request, template, cluster=cluster, path=path, znodes=znode_count, sees_all=cluster.may_see_all(path))
+    sees_all = cluster.may_see_all(path)
+    return render(request, "znodes/count_page.html", cluster=cluster, path=path, znodes=znode_count, sees_all=sees_all)

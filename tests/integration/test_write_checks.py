@@ -144,6 +144,7 @@ async def test_session_that_is_moved_is_closed_once(debugged: Ensemble, monkeypa
 
     assert Counter(one.kind for one in done) == {"createSession": 2, "closeSession": 2}
     assert read_metric(leader, "zk_stale_sessions_expired") == expired
+    assert list(client.connection.check_session_ids) == [[one for one in done if one.timeout][-1].session]
 
 
 async def test_stopping_during_a_close_does_not_close_the_session_again(debugged: Ensemble, monkeypatch) -> None:

@@ -157,6 +157,8 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """The addresses (ip, port) of servers that don't belong to the ensemble."""
         self.others: tuple[Address, ...] = ()
         """Members of the ensemble that aren't in the configuration. They are tried after all configured servers."""
+        self.check_session_ids: deque[int] = deque(maxlen=32)
+        """The last sessions that checks have opened (unsigned). They expire if their server fails before the close."""
         self.private_address: Address | None = None
         """If set, the client talks only through its private socket, and never looks for servers."""
         self._explanation_cache: TLRUCache[tuple[Address, bool], Explanation | None] = TLRUCache(

@@ -55,7 +55,7 @@ from zkdash.zookeeper.states import (
 )
 from zkdash.zookeeper.topics import CLUSTER_NOTICE, REASON_CHANGED, TOPIC_OF_STATE, WRITES_CHECKED
 from zkdash.zookeeper.watches import CONNECTION_ERRORS, MAX_QUEUED_CHANGES, Subscription
-from zkdash.zookeeper.write_checks import COMMIT_SESSION_TIMEOUT_S, CheckSession, WriteChecks
+from zkdash.zookeeper.write_checks import MOVED_SESSION_TIMEOUT_S, CheckSession, WriteChecks
 
 L = get_logger(__name__)
 T = TypeVar("T")
@@ -435,14 +435,14 @@ class ClusterContainer(ZooKeeperContainer):
         current_address = self.connection.address
         if current_address is None or not self.is_connected():
             return None
-        return await CheckSession(self.ZooKeeper.Client, COMMIT_SESSION_TIMEOUT_S).can_move(current_address, address)
+        return await CheckSession(self.ZooKeeper.Client, MOVED_SESSION_TIMEOUT_S).can_move(current_address, address)
 
     async def read_at(self, address: Address, server_path: str) -> bytes | None:
         """Return a znode's value as another member serves it, or None. It's read with a temporary session."""
         current_address = self.connection.address
         if current_address is None or not self.is_connected():
             return None
-        session = CheckSession(self.ZooKeeper.Client, COMMIT_SESSION_TIMEOUT_S)
+        session = CheckSession(self.ZooKeeper.Client, MOVED_SESSION_TIMEOUT_S)
         return await session.read_after_move(server_path, current_address, address)
 
     # Reading (paths are relative to the cluster's configured path)

@@ -38,7 +38,7 @@ from zkdash.zookeeper.admin import CommandError, FailureReason
 from zkdash.zookeeper.admin.four_letter import ask
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.handshake import ConnectFailed, describe_network_error, open_session
-from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, NOT_SERVING_ERRORS, UNSIGNED_64
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
@@ -65,6 +65,8 @@ LIVENESS_REQUEST_COUNT = 5
 """How many requests a server must answer to prove that it isn't frozen."""
 MOVE_TEST_TIMEOUT_S = 5.0
 """The timeout for opening a session and moving it to another server."""
+MOVED_SESSION_TIMEOUT_S = 2 * MOVE_TEST_TIMEOUT_S
+"""The session must outlast a move to a frozen server, or it expires before it can be closed."""
 AVOID_FROZEN_SERVER_S = 30.0
 """How long to avoid a frozen server if others are alive."""
 STUCK_CHECK_INTERVAL_S = 3.0
@@ -398,6 +400,8 @@ class CheckSession:
             answer_timeout_s=HANDSHAKE_TIMEOUT_S,
         )
         self.session_timeout_s = reply.time_out / 1000
+        if new_session:
+            self._client.connection.check_session_ids.append(reply.session_id & UNSIGNED_64)
 
     async def can_move(self, from_address: Address, to_address: Address) -> bool | None:
         """Return whether a session opened on one server can continue on another; None if that can't be tested.

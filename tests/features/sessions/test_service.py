@@ -93,6 +93,30 @@ async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
 
 
 @ONE_ENGINE
+@pytest.mark.parametrize(("check_session_ids", "loss_count"), [([ID], 0), ([ID + 1], 1)], ids=["own", "a client's"])
+async def test_session_of_a_check_is_not_reported_though_no_server_has_listed_it(
+    store, monkeypatch, check_session_ids, loss_count
+) -> None:
+    dumps = iter([*(dump(second, 8) for second in range(12)), dump(12, None)])
+
+    async def ask(target, command):
+        return next(dumps) if command is Command.DUMP else replace(cons(4), body=b"\n")
+
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
+    monkeypatch.setattr(SessionPoller, "poll_forever", lambda *_: asyncio.Event().wait())
+    async with following(store) as ensemble:
+        followed = ensemble.service._ensemble_by_cluster["prod"]
+        followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
+        followed.container.connection.check_session_ids = check_session_ids
+        samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER)}
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
+        for _ in range(13):
+            await ensemble.service._poller._poll_servers(followed, ())
+        await ensemble.tick(15)
+        assert len(await ensemble.losses()) == loss_count
+
+
+@ONE_ENGINE
 async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: time.sleep(0.1) or [])
     async with following(store) as ensemble:

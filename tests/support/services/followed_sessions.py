@@ -74,6 +74,7 @@ async def following(
         config=ClusterConfig("prod", (("zk1", 2181),)),
         members=Members(()),
         status=SimpleNamespace(session_id=99),
+        connection=SimpleNamespace(check_session_ids=[]),
     )
     bus.clusters = SimpleNamespace(
         names=lambda: ["prod"], get=lambda _: container, on_same_ensemble=lambda _: ("prod",), __iter__=lambda: iter(())

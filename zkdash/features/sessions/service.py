@@ -58,7 +58,7 @@ class SessionService(Service):
         self._ensemble_by_cluster: dict[str, TrackedEnsemble] = {}
         self._tick_count = 0
         self._work_queue = TimeSlicedQueue()
-        self._poller = SessionPoller(ensemble_service, self._now_ms)
+        self._poller = SessionPoller(clusters, ensemble_service, self._now_ms)
         self._loss_log = LossLog(bus, store, server_states, engine)
 
     def subscribers(self) -> Iterable[Subscriber]:

@@ -233,6 +233,10 @@ class SessionTracker:
         # If no server lists any, there may be some at another port, which are assumed to be like zkdash's own.
         return timeouts_ms or [self._zkdash_timeout_ms]
 
+    def note_zkdash_sessions(self, session_ids: Iterable[int], at: int) -> None:
+        """Note sessions that this process has opened. They may be too brief for any server to list their timeout."""
+        self._seen_at_by_zkdash_session |= dict.fromkeys(session_ids, at)
+
     def note_answer_times(self, answered_at_by_server: Mapping[str, int]) -> None:
         """Note when servers answered their last probe."""
         for server, at in answered_at_by_server.items():

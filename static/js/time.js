@@ -65,6 +65,11 @@ function formatRecentTime(at) {
   return `${day}, ${formatTime(at, "short")}`;
 }
 
+function formatEndOfRange(at, start) {
+  const day = isSameDay(at, start) ? "" : `${formatDate(at)}, `;
+  return `${day}${formatTime(at, "short")}${getZone() === "utc" ? " UTC" : ""}`;
+}
+
 /** An age grows even if zkdash doesn't answer. */
 function formatAge(at) {
   const seconds = (uncappedNow() - at) / 1000;
@@ -89,6 +94,8 @@ function formatForElement(element, at) {
     case "short": return formatTime(at, "short");
     case "date": return formatDate(at);
     case "evening": return formatRecentTime(at);
+    case "from": return `${formatDate(at)}, ${formatTime(at, "short")}`;
+    case "to": return formatEndOfRange(at, new Date(element.previousElementSibling.dateTime));
     case "ago": return formatAge(at);
     case "for": return formatDuration((findEndOfDuration(element) - at) / 1000);
     default: return `${formatDate(at)}, ${formatTime(at, "clock")}${getZone() === "utc" ? " UTC" : ""}`;

@@ -50,7 +50,7 @@ def has_a_history(watched: ZkDashProcess) -> None:
     watched.wait_for(lambda: len(known()) == 3, 20, "a history")
 
 
-@pytest.mark.parametrize("name", ["cluster", "charts", "tables", "availability"])
+@pytest.mark.parametrize("name", ["cluster", "charts", "all charts", "tables", "availability"])
 def test_pages_are_accessible_and_fit_a_phone(watched: ZkDashProcess, same_page: Page, name: str) -> None:
     same_page.goto(watched.url(ENSEMBLE_PAGES[name]))
     for width in WIDTHS:
@@ -83,6 +83,7 @@ def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers(watched: ZkDashPr
     expect(chart.locator(".chart__body")).to_have_attribute("data-state", "drawn")
     expect(chart.locator("canvas")).to_be_visible()
     shown = chart.locator(".chart__now strong").inner_text()
+    tab_to(page, "Charts")  # in the rail
     tab_to(page, "Charts")  # the tab
     tab_to(page, "Charts")
     page.keyboard.press("ArrowRight")

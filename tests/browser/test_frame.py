@@ -125,7 +125,7 @@ def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, ope
     main_pages = page.get_by_role("navigation", name="Main").get_by_role("link")
     expect(main_pages).to_have_count(0)
     page.get_by_role("button", name="Menu").click()
-    expect(main_pages).to_have_count(6)
+    expect(main_pages).to_have_count(7)
     assert min(box["height"] for box in boxes_of(main_pages)) >= THUMB_PX
     assert violations(page, "#drawer") == {}
     page.get_by_role("button", name="Help").click()

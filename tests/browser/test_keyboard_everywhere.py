@@ -77,7 +77,7 @@ def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_pag
     assert same_page.evaluate("window.opened") == [*general.values(), *own.values(), *more.values()]
     for href in {*general.values(), *own.values()} - {"/?view=wall"}:
         expected = general | own if href.startswith("/clusters/") else general
-        if href.endswith("/charts"):  # these two keep the time range
+        if href == own["c c"]:  # these two keep the time range
             expected |= {"c c": f"{href}?range=1h", "c t": "/timeline?cluster=prod&view=outages&range=1h"}
         links = {its["data-keys"]: its["href"] for _, its in Markup(site.get(href).text).tags if "data-keys" in its}
         assert expected.items() <= links.items(), href

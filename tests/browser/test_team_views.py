@@ -25,6 +25,7 @@ LINKS = "a[href]:not([download]):not([target])"
 MUST_BE_REACHED = {
     "/",
     "/timeline",
+    "/charts",
     "/timeline/outages/{id}",
     "/clusters/{name}",
     "/clusters/{name}/availability",
@@ -145,7 +146,7 @@ def test_reader_gets_charts_and_sees_a_loss_live(own_dash, link, open_page):
 
     page.goto(url)
     page.get_by_role("main").get_by_role("link", name="shop", exact=True).click()
-    page.get_by_role("link", name="Charts").first.click()
+    page.get_by_role("main").get_by_role("link", name="Charts").first.click()
     expect(page.locator(".uplot canvas").first).to_be_visible()
 
     page.get_by_role("link", name="Clusters").click()

@@ -22,6 +22,7 @@ FOLDER = Path(features.__file__).parent
 PAGES = {
     "alerts": "/alerts",
     "api_docs": "/api/openapi.json",
+    "charts": "/charts",
     "checks": "/api/v1/clusters/a/checks",
     "clusters": "/clusters/a",
     "forecast": "/next",

@@ -44,6 +44,7 @@ FILTERED_URLS = {
         "/timeline?cluster=acme-eu&cluster=acme-us&view=outages",
         "/timeline?cluster=acme-eu&view=outages",
     ),
+    "/charts": ("/charts?q=acme", "/charts?q=acme-*&others=znode_count", "/charts?q=none"),
     "/timeline/uptime": ("/timeline/uptime?q=acme", "/timeline/uptime?cluster=acme-eu&zone=Asia/Tokyo"),
     "/timeline/outages/{id}": ("/timeline/outages/{outage}?cluster=acme-eu",),
     "/timeline/events/{id}": ("/timeline/events/{event}?cluster=acme-eu",),

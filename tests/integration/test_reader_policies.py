@@ -46,6 +46,7 @@ MARKERS = {
 URLS = {
     "/": ("/", "/?view=wall"),
     "/timeline": ("/timeline?view=outages&cluster=shop", "/timeline?view=events", "/timeline?view=sessions"),
+    "/charts": ("/charts",),
     "/timeline/uptime": ("/timeline/uptime",),
     "/timeline/outages/{id}": ("/timeline/outages/{outage}",),
     "/timeline/events/{id}": ("/timeline/events/{event}",),

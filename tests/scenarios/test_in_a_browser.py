@@ -88,7 +88,7 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
         ada.evaluate(AFTER_AUTOFOCUS)
         ada.keyboard.press("Escape")  # leaves the field that has the focus on some pages
         expected = general | own | neighbours if href.startswith("/clusters/") else general
-        if href.endswith("/charts"):  # these two keep the time range
+        if href == own["c c"]:  # these two keep the time range
             expected |= with_range
         assert ada.evaluate(LINKS_OPENED_BY, "".join(expected).replace(" ", "")) == [*expected.values()], href
     *_, one, two, three, _ = opened.values()

@@ -24,7 +24,7 @@ LEADING_WORDS = re.compile(
 )
 _SPACE_BETWEEN_NAMES = re.compile(r"[^\s,;]\s+[^\s,;]")
 """In a filter it means and, but in a list of names, or."""
-_PAGES_WITH_CLUSTER_FILTER = re.compile(r"/|/(timeline|alerts)(/.*)?")
+_PAGES_WITH_CLUSTER_FILTER = re.compile(r"/|/(timeline|charts|alerts)(/.*)?")
 _WRITTEN_BY_RENAME = re.compile(r"cluster in \(\*[\w.-]+\*(, [\w.-]+)+\)")
 """What `rename_in_url` makes of a filter that is just a former name."""
 

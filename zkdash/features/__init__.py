@@ -19,6 +19,7 @@ FEATURES = (
     "data_loss",
     "sessions",
     "slowness",
+    "charts",
     "forecast",
     "checks",
     "restart",

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
+from itertools import batched, chain
 from typing import TYPE_CHECKING, Any
 
 from zkdash.common.bus import HOUSEKEEPING, Bus
@@ -13,7 +14,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
-from zkdash.history import rollups
+from zkdash.history import lines, rollups
 from zkdash.history.rollups import QUARTER_MS
 from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
@@ -34,7 +35,10 @@ _MAX_QUEUED_SAMPLES = 20_000
 _MIB = 1 << 20
 _STOP_DEADLINE_S = 2.0
 _FIRST_UPKEEP_DELAY_S = 20.0  # when zkdash starts, loading pages has priority
+_DEFAULT_POINTS = 600
 _MAX_POINTS = 2000
+_CLUSTERS_PER_QUERY = 10
+"""The rows of many more would take much memory, and hold up the event loop."""
 
 
 class HistoryService(Service):
@@ -143,7 +147,7 @@ class HistoryService(Service):
         metrics: Collection[str],
         since: int,
         until: int,
-        points: int = 600,
+        points: int = _DEFAULT_POINTS,
     ) -> rollups.Series:
         """Return the history of a cluster's servers (None: all) for since <= time < until (UTC ms).
 
@@ -167,15 +171,50 @@ class HistoryService(Service):
                 until=until,
                 points=max(1, min(points, _MAX_POINTS)),
             )
-            return query, await rollups.read_series_rows(
-                connection,
-                query,
-                oldest_at_by_step_s=self._upkeep.size.oldest,
-                rolled_up_until_by_server=self._upkeep.rolled_up_until,
-            )
+            return query, await self._read_rows(connection, query)
 
         query, rows = await self._store.read(read)
         return await asyncio.to_thread(rollups.build_series, query, rows)
+
+    async def read_lines(
+        self,
+        clusters: Sequence[str],
+        measures: Collection[lines.Measure],
+        *,
+        since: int,
+        until: int,
+        servers: Collection[str] = (),
+    ) -> dict[str, dict[str, lines.Line]]:
+        """Return the lines that have data for since <= time < until (UTC ms), by cluster and name of the measure.
+
+        A line combines these servers; by default all that the cluster had at the time.
+        """
+        metrics = rollups.validate_metrics([*chain.from_iterable(measure.stored_metrics for measure in measures)])
+
+        async def read(connection: Connection, batch: Sequence[str]) -> tuple[rollups.SeriesQuery, rollups.SeriesRows]:
+            server_rows = await server_history.find_servers_of_clusters(connection, batch)
+            query = rollups.SeriesQuery(
+                servers={row["id"]: row["cluster"] for row in server_rows if not servers or row["server"] in servers},
+                metrics=metrics,
+                since=max(0, since),
+                until=until,
+                points=_DEFAULT_POINTS,  # for the resolution of `series`
+            )
+            return query, await self._read_rows(connection, query)
+
+        lines_by_cluster: dict[str, dict[str, lines.Line]] = {cluster: {} for cluster in clusters}
+        for batch in batched(clusters, _CLUSTERS_PER_QUERY, strict=False):
+            query, rows = await self._store.read(read, batch)
+            lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, rows, measures)
+        return lines_by_cluster
+
+    async def _read_rows(self, connection: Connection, query: rollups.SeriesQuery) -> rollups.SeriesRows:
+        return await rollups.read_series_rows(
+            connection,
+            query,
+            oldest_at_by_step_s=self._upkeep.size.oldest,
+            rolled_up_until_by_server=self._upkeep.rolled_up_until,
+        )
 
     def size(self) -> HistorySize:
         """The size of the history at the last check."""

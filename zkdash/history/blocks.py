@@ -7,12 +7,15 @@ of a column's numbers are grouped by significance, which compresses better.
 
 from __future__ import annotations
 
+import enum
 import math
 import struct
 import sys
 from array import array
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from compression import zstd
+from functools import cache, lru_cache
+from operator import itemgetter
 from typing import NamedTuple
 
 from zkdash.ensemble.samples import COUNTERS
@@ -29,6 +32,14 @@ _COLUMNS_PER_METRIC = 3
 _HIGH_BITS_MASK = (0xFFFF_E000).to_bytes(_FLOAT_BYTES, "little")
 """Averages and rates keep a precision of 1/1024. The other digits are noise, and would take the most space."""
 _UNKNOWN_BUCKET = (math.nan, math.nan, math.nan)
+
+
+class Column(enum.IntEnum):
+    """The columns of a metric, in the order in which they are stored."""
+
+    MINIMUM = 0
+    AVERAGE = 1
+    MAXIMUM = 2
 
 
 class Columns(NamedTuple):
@@ -74,48 +85,73 @@ def unpack(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Bu
 
 def unpack_columns(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Columns]:
     """Like `unpack`, without an object for each bucket."""
-    if block[:1] != VERSION:
-        raise BrokenBlock(f"a block of version {block[:1]!r}")
-    try:
-        data = zstd.ZstdDecompressor().decompress(block[1:], max_length=_MAX_UNPACKED_BYTES)
-        names, bucket_count, header_bytes = _parse_header(data)
-    except (zstd.ZstdError, struct.error, IndexError, UnicodeDecodeError) as error:
-        raise BrokenBlock(str(error)) from error
-
-    bytes_per_metric = _COLUMNS_PER_METRIC * _FLOAT_BYTES * bucket_count
-    if len(data) != header_bytes + len(names) * bytes_per_metric:
-        raise BrokenBlock("a block of another length than it says")
-
-    columns_by_metric = {}
-    for index, name in enumerate(names):
-        if metrics is None or name in metrics:
-            start = header_bytes + index * bytes_per_metric
-            columns_by_metric[name] = _decode_columns(data[start : start + bytes_per_metric])
-    return columns_by_metric
+    opened = OpenBlock(block)
+    names = [name for name in opened.metrics if metrics is None or name in metrics]
+    return {name: Columns(*(decode_columns([opened.get_column(name, column)]) for column in Column)) for name in names}
 
 
-def _parse_header(data: bytes) -> tuple[list[str], int, int]:
-    """Return the names of the metrics, the number of buckets, and the size of the header."""
+class OpenBlock:
+    """A decompressed block, whose columns are only decoded if they are read. Raises BrokenBlock."""
+
+    def __init__(self, block: bytes) -> None:
+        if block[:1] != VERSION:
+            raise BrokenBlock(f"a block of version {block[:1]!r}")
+        try:
+            self._data = zstd.ZstdDecompressor().decompress(block[1:], max_length=_MAX_UNPACKED_BYTES)
+            self._header_bytes = _measure_header(self._data)
+            self.metrics, self.bucket_count = _parse_header(self._data[: self._header_bytes])
+        except (zstd.ZstdError, struct.error, IndexError, UnicodeDecodeError) as error:
+            raise BrokenBlock(str(error)) from error
+
+        self._column_bytes = _FLOAT_BYTES * self.bucket_count
+        if len(self._data) != self._header_bytes + len(self.metrics) * _COLUMNS_PER_METRIC * self._column_bytes:
+            raise BrokenBlock("a block of another length than it says")
+
+    def get_column(self, metric: str, column: Column) -> bytes:
+        """Return a column of one of its `metrics`, for `decode_columns`."""
+        start = self._header_bytes + (self.metrics[metric] * _COLUMNS_PER_METRIC + column) * self._column_bytes
+        return self._data[start : start + self._column_bytes]
+
+
+def decode_columns(columns: Sequence[bytes]) -> array[float]:
+    """Return the numbers of equally long columns, one after the other. That's much faster than one at a time."""
+    count = len(columns[0]) // _FLOAT_BYTES
+    interleaved = bytearray(_FLOAT_BYTES * count * len(columns))
+    for significance in range(_FLOAT_BYTES):
+        part = itemgetter(slice(significance * count, (significance + 1) * count))
+        interleaved[significance::_FLOAT_BYTES] = b"".join(map(part, columns))
+
+    numbers = array("f", interleaved)
+    if sys.byteorder == "big":
+        numbers.byteswap()
+    return numbers
+
+
+@cache
+def encode_unknown_column(bucket_count: int) -> bytes:
+    return _encode_column([math.nan] * bucket_count, drop_low_bits=False)
+
+
+def _measure_header(data: bytes) -> int:
     (name_count,) = struct.unpack_from(">H", data)
     offset = 2
-
-    names = []
     for _ in range(name_count):
-        length = data[offset]
-        names.append(data[offset + 1 : offset + 1 + length].decode())
-        offset += 1 + length
-
-    (bucket_count,) = struct.unpack_from(">H", data, offset)
-    return names, bucket_count, offset + 2
+        offset += 1 + data[offset]
+    return offset + 2
 
 
-def _decode_columns(data: bytes) -> Columns:
-    column_bytes = len(data) // _COLUMNS_PER_METRIC
-    return Columns(
-        minimums=_decode_column(data[:column_bytes]),
-        averages=_decode_column(data[column_bytes : 2 * column_bytes]),
-        maximums=_decode_column(data[2 * column_bytes :]),
-    )
+@lru_cache(maxsize=64)  # nearly all blocks have one of a few headers
+def _parse_header(header: bytes) -> tuple[Mapping[str, int], int]:
+    """Return the index of each metric, and the number of buckets."""
+    index_by_name: dict[str, int] = {}
+    offset = 2
+    while offset < len(header) - 2:
+        end = offset + 1 + header[offset]
+        index_by_name[header[offset + 1 : end].decode()] = len(index_by_name)
+        offset = end
+
+    (bucket_count,) = struct.unpack_from(">H", header, offset)
+    return index_by_name, bucket_count
 
 
 def _to_buckets(columns: Columns) -> Buckets:
@@ -136,15 +172,3 @@ def _encode_column(values: Iterable[float], *, drop_low_bits: bool) -> bytes:
         mask = int.from_bytes(_HIGH_BITS_MASK * len(numbers), "little")
         data = (int.from_bytes(data, "little") & mask).to_bytes(len(data), "little")
     return b"".join(data[significance::_FLOAT_BYTES] for significance in range(_FLOAT_BYTES))
-
-
-def _decode_column(data: bytes) -> array[float]:
-    count = len(data) // _FLOAT_BYTES
-    interleaved = bytearray(len(data))
-    for significance in range(_FLOAT_BYTES):
-        interleaved[significance::_FLOAT_BYTES] = data[significance * count : (significance + 1) * count]
-
-    numbers = array("f", bytes(interleaved))
-    if sys.byteorder == "big":
-        numbers.byteswap()
-    return numbers

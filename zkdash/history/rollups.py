@@ -178,9 +178,9 @@ class Grid(NamedTuple):
 def build_grid(since: int, until: int, points: int, unit_ms: int) -> Grid:
     """Return at most `points` (at least 2) intervals that cover a range. Their step is a multiple of `unit_ms`."""
     points = max(2, points)
-    grid = _align_grid(since, until, step=_find_smallest_step(until - since, points, unit_ms))
+    grid = align_grid(since, until, step=_find_smallest_step(until - since, points, unit_ms))
     if grid.intervals > points:  # a range that begins within a step needs one more
-        grid = _align_grid(since, until, step=_find_smallest_step(until - since, points - 1, unit_ms))
+        grid = align_grid(since, until, step=_find_smallest_step(until - since, points - 1, unit_ms))
     return grid
 
 
@@ -189,7 +189,7 @@ def _find_smallest_step(span_ms: int, points: int, unit_ms: int) -> int:
     return max(1, _divide_rounding_up(span_ms, unit_ms * points)) * unit_ms
 
 
-def _align_grid(since: int, until: int, *, step: int) -> Grid:
+def align_grid(since: int, until: int, *, step: int) -> Grid:
     """Return the intervals that overlap a range, each beginning at a multiple of `step`."""
     start = since // step * step
     return Grid(start, step, intervals=max(1, _divide_rounding_up(until - start, step)))
@@ -215,7 +215,7 @@ def to_chart_points(metric: str, points: Sequence[tuple[int, Any]]) -> Points:
     return [(at, None if value is None else float(value)) for at, value in points]
 
 
-def _extract_points(metric: str, metric_index: int, rows: Iterable[tuple[Any, ...]]) -> Points:
+def extract_points(metric: str, metric_index: int, rows: Iterable[tuple[Any, ...]]) -> Points:
     """Return the values for charts from rows of (server, at, one column for each metric)."""
     return to_chart_points(metric, [(row[_AT_COLUMN], row[_FIRST_METRIC_COLUMN + metric_index]) for row in rows])
 
@@ -231,7 +231,7 @@ def add_samples_to_block(
 
     merged: dict[str, Buckets] = {}
     for index, metric in enumerate(CHARTED_METRICS):
-        points = [(at, value) for at, value in _extract_points(metric, index, rows) if since <= at < until]
+        points = [(at, value) for at, value in extract_points(metric, index, rows) if since <= at < until]
         new_buckets = collect_into_buckets(
             points, start=block_at, step=resolution.step_ms, count=resolution.buckets_per_block
         )
@@ -330,7 +330,7 @@ async def read_series_rows(
 def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
     """Return the series for the data. Run it in a thread."""
     resolution = rows.resolution
-    unit_ms = _estimate_sample_interval_ms(rows.samples) if resolution is None else resolution.step_ms
+    unit_ms = estimate_sample_interval_ms(rows.samples) if resolution is None else resolution.step_ms
     grid = build_grid(query.since, query.until, query.points, unit_ms)
 
     samples_by_server: dict[int, list[tuple[Any, ...]]] = {server: [] for server in query.servers}
@@ -343,14 +343,14 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
         _merge_blocks((block for block in rows.blocks if block.server_id == server), mergers)
 
         for index, metric in enumerate(in_thread_slices(query.metrics)):
-            all_points = _extract_points(metric, index, samples_by_server[server])
+            all_points = extract_points(metric, index, samples_by_server[server])
             points = [(at, value) for at, value in all_points if rows.samples_since[server] <= at < query.until]
             if resolution is None:
                 series[name, metric] = collect_into_buckets(points, *grid)
                 continue
 
             if points:  # the newest samples are rolled up like the older ones, so that they have the same weight
-                unrolled_grid = _align_grid(points[0][0], points[-1][0] + 1, step=unit_ms)
+                unrolled_grid = align_grid(points[0][0], points[-1][0] + 1, step=unit_ms)
                 mergers[metric].add(unrolled_grid.start, Columns.of(collect_into_buckets(points, *unrolled_grid)))
             series[name, metric] = mergers[metric].to_buckets()
 
@@ -366,7 +366,7 @@ def _merge_blocks(blocks: Iterable[server_history.Block], merger_by_metric: Mapp
                 merger_by_metric[metric].add(block.at, columns)
 
 
-def _estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:
+def estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:
     """Return the smallest step that leaves no gaps in a chart of these rows of (server, at, …)."""
     gaps_ms = []
     for earlier, later in pairwise(samples):

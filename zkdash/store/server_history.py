@@ -65,6 +65,11 @@ async def find_servers(connection: Connection, cluster: str | None = None) -> li
     return await fetch(connection, query)
 
 
+async def find_servers_of_clusters(connection: Connection, clusters: Collection[str]) -> list[Row]:
+    """Like `find_servers`, for several clusters."""
+    return await fetch(connection, select(probed_servers).where(_server.cluster.in_(clusters)).order_by(_server.id))
+
+
 async def add_samples(connection: Connection, rows: Sequence[Mapping[str, Any]]) -> None:
     """Insert samples, except those that another replica has already recorded."""
     await connection.execute(insert_into(connection, samples).on_conflict_do_nothing(), rows)

@@ -5,6 +5,7 @@ import { request } from "../lib/request.js";
 import "../timeline/axis.js";
 import "./groups.js";
 import { Plot } from "./plot.js";
+import { openRange } from "./range.js";
 
 const POINTS_PER_CHART = 600;
 const PRELOAD_MARGIN = "300px";
@@ -28,8 +29,9 @@ class Charts {
     this.#range = { since: Number(since), until: Number(until), isLive: live !== undefined };
     this.#firstSince = this.#range.since;
     this.#fullLengthMs = Number(live);
+    const zoom = (from, to) => openRange(from, to, root.dataset.zoomUrl);
     for (const element of root.querySelectorAll("[data-metric]")) {
-      this.#plots.push(new Plot(element, this.#range, openRange));
+      this.#plots.push(new Plot(element, this.#range, zoom));
     }
   }
 
@@ -125,20 +127,6 @@ class Charts {
     this.#reloadedAt = now();
     this.#load(loadedPlots);
   }
-}
-
-function toParameter(at) {
-  const wholeSecond = Math.round(at / 1000) * 1000;
-  return new Date(wholeSecond).toISOString().slice(0, 19);
-}
-
-function openRange(since, until) {
-  const url = new URL(currentRoot.dataset.zoomUrl ?? location.href, location.href);
-  for (const name of ["range", "from", "to"]) url.searchParams.delete(name);
-  url.searchParams.set("range", "own");
-  url.searchParams.set("from", toParameter(since));
-  url.searchParams.set("to", toParameter(until));
-  location.assign(url);
 }
 
 /** A live update can add the charts, or replace them with those of other servers. */

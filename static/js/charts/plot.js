@@ -2,11 +2,12 @@
 import { setText } from "../lib/dom.js";
 import { getZone } from "../lib/zone.js";
 import { formatClock, formatTime } from "../time.js";
-import { formatValue, hasValues, toColumns } from "./data.js";
+import { formatTicks, formatValue, hasValues, toColumns } from "./data.js";
 import { describeOutageAt, drawMarks } from "./marks.js";
 
 const MIN_WIDTH = 120;
 const AXIS_WIDTH = 52;
+const DIGIT_WIDTH = 6;
 const PADDING = 8;
 const MARKS_HEIGHT = 16;
 const TIP_DISTANCE = 12;
@@ -156,10 +157,10 @@ export class Plot {
       ticks: { show: false },
     };
     const labelTimes = (_, ticks) => ticks.map((at) => this.#formatTick(at));
-    const labelValues = (_, ticks) => ticks.map((value) => formatValue(value, this.#unit, true));
+    const labelValues = (_, ticks) => formatTicks(ticks, this.#unit);
     return [
       { ...style, grid: { show: false }, size: 24, space: 80, values: labelTimes },
-      { ...style, size: AXIS_WIDTH, space: 36, gap: 6, values: labelValues, ...(this.#unit ? {} : { incrs: WHOLE_STEPS }) },
+      { ...style, size: measureAxis, space: 36, gap: 6, values: labelValues, ...(this.#unit ? {} : { incrs: WHOLE_STEPS }) },
     ];
   }
 
@@ -207,6 +208,10 @@ export class Plot {
     if (until - since >= MIN_ZOOM_MS) this.#onZoom(since, until);
     chart.setSelect({ left: 0, top: 0, width: 0, height: 0 }, false);
   }
+}
+
+function measureAxis(_, labels) {
+  return Math.max(AXIS_WIDTH, ...(labels ?? []).map((label) => label.length * DIGIT_WIDTH + PADDING));
 }
 
 function getAverageColumn(serverIndex) {

@@ -309,13 +309,6 @@ async def test_full_disk_is_reported_above_the_charts(site: Site, monkeypatch: p
 
 
 @READS
-async def test_size_of_the_history_is_shown(site: Site) -> None:
-    await site.platform.history.run_upkeep()
-    found = Page(await site.text("/clusters/a/charts?range=15m"))
-    assert "of 1 GiB ([store] samples_size)" in found.text
-
-
-@READS
 async def test_server_states_are_also_a_list(site: Site) -> None:
     async def page() -> str:
         text = await site.text("/clusters/a/charts?range=15m")

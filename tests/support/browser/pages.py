@@ -20,6 +20,7 @@ CRAWL_PAGES = {
 ENSEMBLE_PAGES = {
     "cluster": "/clusters/orders",
     "charts": "/clusters/orders/charts?range=15m",
+    "all charts": "/charts?range=15m",
     "tables": "/clusters/orders/charts?range=15m&as=tables&metric=avg_latency&metric=fsynctime",
     "availability": "/clusters/orders/availability",
     "server": "/clusters/orders/servers/{server}",

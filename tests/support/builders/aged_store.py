@@ -51,7 +51,7 @@ def name_cluster(number: int) -> str:
 
 @dataclass(frozen=True)
 class Age:
-    """`address_of` returns the server of a cluster by its number. Every tenth cluster has metrics of three servers."""
+    """`address_of` returns the server of a cluster by its number."""
 
     clusters: int
     days: int
@@ -60,6 +60,8 @@ class Age:
     """For so long, until now, a follower of one cluster has been down for one minute of every three."""
     failing_receiver_days: int = 3
     has_metrics: bool = True
+    metrics_every: int = 10
+    """One of so many clusters has metrics of three servers."""
     address_of: Callable[[int], str] = lambda _number: "zk1.example:2181"
 
 
@@ -306,7 +308,7 @@ class _Past:
 
     def _add_metrics(self) -> None:
         server_ids = []
-        for number in range(1, self.age.clusters, 10):
+        for number in range(1 % self.age.metrics_every, self.age.clusters, self.age.metrics_every):
             for server in (self.age.address_of(number), "zk2.example:2181", "zk3.example:2181"):
                 server_ids.append(self._add(schema.probed_servers, cluster=name_cluster(number), server=server)["id"])
 

@@ -62,6 +62,7 @@ def list_longest_urls() -> dict[str, str]:
         "uptime, last month": f"/timeline/uptime?month={this_month.previous.name}&zone={this_month.zone.key}",
         "uptime, this month": f"/timeline/uptime?month={this_month.name}&zone={this_month.zone.key}",
         "availability, 90 days": f"{cluster}/availability?window=90d",
+        "charts of all clusters, 30 days": "/charts?range=30d",
         "charts, 7 days": f"{cluster}/charts?range=7d",
         "the charts' data, 7 days": f"{cluster}/series.json?range=7d",
         "charts, a year": f"{cluster}/charts?from={a_year_ago}",

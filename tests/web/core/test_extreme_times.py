@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.website.site import READS, Site, running_site
 
-PAGES = ("/timeline", "/clusters/prod/charts", "/clusters/prod/changes")
+PAGES = ("/timeline", "/charts", "/clusters/prod/charts", "/clusters/prod/changes")
 
 
 @pytest.fixture(scope="module")

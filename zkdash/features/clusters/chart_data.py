@@ -10,7 +10,10 @@ from multidict import MultiMapping
 
 from zkdash.common.files import read_toml
 from zkdash.history import HistoryService
-from zkdash.web.core.time_range import CUSTOM_RANGE, TimelineQuery, floor_to_second, parse_timeline_query
+from zkdash.history.lines import Measure
+from zkdash.web.components.numbers import SUMMED_METRICS
+from zkdash.web.core.formatting import format_value
+from zkdash.web.core.time_range import CUSTOM_RANGE, DEFAULT_RANGE, TimelineQuery, floor_to_second, parse_timeline_query
 from zkdash.web.core.urls import url_for_cluster, with_query
 
 DISPLAY_TITLES = {"charts": "Charts", "tables": "Tables"}
@@ -44,6 +47,22 @@ class ChartKind:
         if self.is_average:
             return f"sum_{self.metric}", f"cnt_{self.metric}"
         return (self.metric,)
+
+    @property
+    def measure(self) -> Measure:
+        """How the servers are combined into one line for their cluster."""
+        return Measure(self.metric, self.stored_metrics, is_summed=self.metric in (*SUMMED_METRICS, "packets_sent"))
+
+    def format(self, value: float) -> str:
+        """Format an average or a peak with its unit, and with as many digits as a legend needs."""
+        if self.unit == "B":
+            return format_value(round(value), "B")
+        rounded = round(value) if value >= 10 else float(f"{value:.2g}")
+        return format_label(rounded, self.unit)
+
+
+def format_label(value: float, unit: str) -> str:
+    return format_value(value, unit) + {"/s": "/s", "ms/s": " ms/s"}.get(unit, "")
 
 
 CHARTS = tuple(ChartKind(metric, **fields) for metric, fields in read_toml(__file__, "charts.toml").items())
@@ -141,42 +160,47 @@ class ChartQuery:
         }
 
     def moves(self, now: int) -> dict[str, str]:
-        """Return the URLs of the earlier and the later range. There is no later one if this reaches the present."""
-        later_url = "" if self.time.end is None else self.url_moved_back(now, -0.5)
-        return {"earlier": self.url_moved_back(now, 0.5), "later": later_url}
+        """Return the URLs of the ranges of `list_moves`; "" for one that doesn't exist."""
+        return {"later": ""} | {name: self.url(time=time) for name, time in list_moves(self.time, now).items()}
 
-    def url_moved_back(self, now: int, fraction: float) -> str:
-        """Return the URL of the range, moved back by `fraction` of its length (forward if negative).
 
-        It ends now at the latest.
-        """
-        since = self.time.since(now)
-        until = self.time.until(now)
-        shift_ms = -round((until - since) * fraction)
-        shift_ms = min(shift_ms, now - until)  # not into the future
-        return self._url_for_range(since + shift_ms, until + shift_ms, now)
+def list_moves(time: TimelineQuery, now: int) -> dict[str, TimelineQuery]:
+    """Return the `earlier`, `later` and `wider` range, which end now at the latest.
 
-    def url_zoomed_out(self, now: int) -> str:
-        """Return the URL of a range twice as long with the same centre, ending now at the latest."""
-        since = self.time.since(now)
-        until = self.time.until(now)
-        length_ms = (until - since) // 2 * 2  # even, so that both sides grow alike
-        end = min(until + length_ms // 2, now)
-        return self._url_for_range(end - 2 * length_ms, end, now)
+    There is no later one if this reaches the present.
+    """
+    since, until = time.since(now), time.until(now)
+    half_ms = (until - since) // 2
+    back_ms = max(half_ms, until - now)
+    wider_end = min(until + half_ms, now)
+    moves = {
+        "earlier": _to_custom_range(since - back_ms, until - back_ms, now),
+        "wider": _to_custom_range(wider_end - 4 * half_ms, wider_end, now),
+    }
+    if time.end is not None:
+        forward_ms = min(half_ms, now - until)
+        moves["later"] = _to_custom_range(since + forward_ms, until + forward_ms, now)
+    return moves
 
-    def _url_for_range(self, since: int, until: int, now: int) -> str:
-        """Return the URL of a custom range, rounded to seconds. A range that ends now stays live."""
-        start = floor_to_second(since)
-        end = floor_to_second(until) if until < now else None  # without an end, the range stays live
-        return self.url(time=replace(self.time, range=CUSTOM_RANGE, start=start, end=end))
+
+def _to_custom_range(since: int, until: int, now: int) -> TimelineQuery:
+    """Return a range that is rounded to seconds. One that ends now has no end, so that it stays live."""
+    return TimelineQuery(CUSTOM_RANGE, floor_to_second(max(since, 0)), floor_to_second(until) if until < now else None)
+
+
+def parse_chart_range(query: MultiMapping[str], default: str = DEFAULT_RANGE) -> tuple[TimelineQuery, dict[str, str]]:
+    """Return the time range in a query, and errors by field."""
+    time, problem_by_field = parse_timeline_query(query, default)
+    if time.end is not None and time.start is not None and time.end - time.start < MIN_SPAN_MS:
+        problem_by_field.setdefault("to", f"A custom range must be at least {MIN_SPAN_MS // 1000} s long.")
+    return TimelineQuery(time.range, time.start, time.end), problem_by_field
 
 
 def parse_chart_query(
     cluster: str, query: MultiMapping[str], existing_servers: Collection[str]
 ) -> tuple[ChartQuery, dict[str, str]]:
     """Return the selection in a query, and errors by field."""
-    timeline_query, problem_by_field = parse_timeline_query(query)
-    period = replace(timeline_query, clusters=(), states=(), before=None)  # charts use only its time range
+    period, problem_by_field = parse_chart_range(query)
 
     selected_servers = []
     for server in dict.fromkeys(query.getall("server", [])):
@@ -196,9 +220,6 @@ def parse_chart_query(
     if display_as not in DISPLAY_TITLES:
         problem_by_field["as"] = f"Unknown format {display_as!r}. Allowed: {' or '.join(DISPLAY_TITLES)}."
         display_as = "charts"
-
-    if period.end is not None and period.start is not None and period.end - period.start < MIN_SPAN_MS:
-        problem_by_field.setdefault("to", f"A custom range must be at least {MIN_SPAN_MS // 1000} s long.")
 
     selection = ChartQuery(
         cluster, period, servers=tuple(selected_servers), metrics=tuple(selected_metrics), display_as=display_as

@@ -7,11 +7,10 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from zkdash.features.clusters.chart_data import ChartKind, ChartSeries, Point, read_series
+from zkdash.features.clusters.chart_data import ChartKind, ChartSeries, Point, format_label, read_series
 from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.web.components.sparkline import to_svg_path
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.formatting import format_value
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.znodes.reader import ClusterReader
 
@@ -101,7 +100,3 @@ def _draw_line(points: Sequence[Point], bottom: float, top: float, unit: str) ->
         maximums="" if maximums == averages else to_svg_path(maximums, floor=top - bottom),
         last=format_label(last_point[1], unit) if last_point else "–",
     )
-
-
-def format_label(value: float, unit: str) -> str:
-    return format_value(value, unit) + {"/s": "/s", "ms/s": " ms/s"}.get(unit, "")

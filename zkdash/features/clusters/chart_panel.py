@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from aiohttp import web
@@ -11,16 +11,18 @@ from zkdash.common.clock import format_duration, now_ms
 from zkdash.common.words import capitalise
 from zkdash.ensemble.refusals import do_all_refuse_mntr
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartQuery
+from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartKind, ChartQuery
 from zkdash.features.clusters.chart_drawings import Drawing, draw_for_share_link
 from zkdash.features.clusters.chart_marks import ChartMark, ClusterLanes
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
+from zkdash.history.lines import Line
 from zkdash.history.rollups import Series
 from zkdash.status.outage_parts import join_parts
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageFilter, OutageKind
-from zkdash.web.components.numbers import DATA, LATENCY, REQUESTS, SUMMED_METRICS, compute_numbers, list_serving_samples
+from zkdash.web.components.numbers import DATA, LATENCY, REQUESTS, ZNODES, compute_numbers, list_serving_samples
+from zkdash.web.core import ZKDASH
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.visibility import visible_to
@@ -33,11 +35,6 @@ _MIN_BAND_PERCENT = 0.5
 _MIN_ELECTION_DISTANCE_PERCENT = 3
 _GAUGES_OF_SERVERS = ("max_latency", "watch_count", "open_file_descriptor_count")
 _GAUGES_OF_ENSEMBLE = ("sync_latency", "commit_latency", DATA)
-_COMBINATION_BY_METRIC = {
-    LATENCY: "slowest server",
-    **dict.fromkeys(SUMMED_METRICS, "total"),
-    **dict.fromkeys(_GAUGES_OF_SERVERS, "highest server"),
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +62,8 @@ class ChartPanel:
     value_by_metric: Mapping[str, str]
     """Empty if the range doesn't reach the present."""
     caption_by_metric: Mapping[str, str]
+    line_by_metric: Mapping[str, Line]
+    """The selected servers together, for the average and the peak of the range."""
     bands: Sequence[Band]
     may_lack_older_bands: bool
     elections: Sequence[ChartMark]
@@ -94,6 +93,10 @@ async def read_panel(
         await views.refresh_sparkline_history(cluster.name, lanes.until - lanes.since)
         values = format_current_values(ensemble, servers, views.get_sparkline_history(cluster.name))
 
+    measures = [chart.measure for chart in query.charts]
+    lines = await request.app[ZKDASH].history.read_lines(
+        [cluster.name], measures, since=lanes.since, until=lanes.until, servers=query.servers
+    )
     filters = OutageFilter([cluster.name], lanes.since, lanes.until, kinds=(OutageKind.DOWNTIME, OutageKind.PLANNED))
     outages = await visible_to(request).outages.find(filters, MAX_BANDS)
     return ChartPanel(
@@ -101,7 +104,8 @@ async def read_panel(
         lanes=lanes,
         number_by_server=number_by_server,
         value_by_metric=values,
-        caption_by_metric=build_captions(ensemble, servers, values),
+        caption_by_metric=build_captions(ensemble, servers, {*values, *lines[cluster.name]}),
+        line_by_metric=lines[cluster.name],
         bands=list_bands(outages, lanes.since, lanes.until, now_ms()),
         may_lack_older_bands=len(outages) >= MAX_BANDS,
         elections=[*{mark.x_percent // _MIN_ELECTION_DISTANCE_PERCENT: mark for mark in lanes.elections}.values()],
@@ -138,16 +142,24 @@ def format_current_values(ensemble: EnsembleStatus, servers: Sequence[str], hist
     return values
 
 
-def build_captions(ensemble: EnsembleStatus, servers: Sequence[str], values: Mapping[str, str]) -> dict[str, str]:
-    """Return the words beside each chart's value: how the servers are combined, and what is measured."""
+def build_captions(ensemble: EnsembleStatus, servers: Sequence[str], with_figures: Collection[str]) -> dict[str, str]:
+    """Return the words beside each chart's figures: how the servers are combined, and what is measured."""
     samples = filter(None, map(ensemble.merge_samples, servers))
     is_since_reset = any(LATENCY in each.metrics and "recent_latency" not in each.metrics for each in samples)
     captions = {}
     for metric, chart in CHART_BY_METRIC.items():
-        combination = _COMBINATION_BY_METRIC.get(metric) if metric in values and len(servers) > 1 else ""
+        combination = _describe_combination(chart) if metric in with_figures and len(servers) > 1 else ""
         text = "since the last stats reset" if metric == LATENCY and is_since_reset else chart.text.lower()
         captions[metric] = ", ".join(filter(None, (combination, text)))
     return captions
+
+
+def _describe_combination(chart: ChartKind) -> str:
+    if chart.measure.is_summed:
+        return "total"
+    if chart.metric in (*_GAUGES_OF_ENSEMBLE, ZNODES):
+        return ""
+    return "slowest server" if chart.metric == LATENCY or chart.is_average else "highest server"
 
 
 def list_bands(records: Sequence[Outage], since: int, until: int, now: int) -> list[Band]:

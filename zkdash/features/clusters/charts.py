@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from zkdash.common.clock import format_duration, now_ms
+from zkdash.common.clock import now_ms
 from zkdash.common.priority import give_way
 from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.verdict import Health
@@ -116,8 +116,6 @@ async def show_charts(request: web.Request) -> web.Response:
         selected_servers=servers,
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_error=redact_store_error(request, dashboard.history.trouble),
-        history_size=dashboard.history.size(),
-        span=format_duration(until - since),
         lanes=lanes,
         tables=tables,
         is_shared=is_for_share_link(request),

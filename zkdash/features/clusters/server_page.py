@@ -15,8 +15,7 @@ from zkdash.ensemble.failures import FirstStep
 from zkdash.ensemble.samples import Sample, Server
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartQuery, ChartSeries, read_series
-from zkdash.features.clusters.chart_drawings import format_label
+from zkdash.features.clusters.chart_data import CHART_BY_METRIC, ChartQuery, ChartSeries, format_label, read_series
 from zkdash.features.clusters.chart_marks import read_lanes
 from zkdash.features.clusters.chart_panel import (
     ChartPanel,

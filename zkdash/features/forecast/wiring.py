@@ -36,7 +36,7 @@ def setup(app: App) -> None:
         shortcut="g x",
         search_terms=keywords,
         order=4,
-        icon="chart-line",
+        icon="zap",
     )
     menus.add(Menu.MAIN, all_risks)
     one_cluster = MenuItem(

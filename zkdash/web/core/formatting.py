@@ -73,7 +73,7 @@ def render_time(ms: int | None, style: str = "") -> Markup:
 
     `style` selects how the browser formats it: "" date and time, "clock" the time (with the date unless it's
     today), "evening" the same without seconds, "date" the date, "ago" how long ago, "for" how long since, "utc"
-    unchanged.
+    unchanged, "from" and "to" the two ends of a range.
     """
     if ms is None:
         return Markup("–")

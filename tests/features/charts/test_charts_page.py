@@ -1,0 +1,160 @@
+"""The charts across clusters: their figures, who is drawn, and what readers of links get."""
+
+from __future__ import annotations
+
+import json
+import re
+from statistics import fmean
+
+import pytest
+
+from tests.support.until import until
+from tests.support.website.charted import SINCE, UNTIL, between, read_legend, record_history
+from tests.support.website.fleet import lose, set_tags
+from tests.support.website.html import Page
+from tests.support.website.people import Door, person
+from tests.support.website.share_links import share
+from tests.support.website.site import READS, running_site
+from tests.support.website.team_views import team_form
+from zkdash.access.permissions import Role
+from zkdash.common.spans import DAY_MS, HOUR_MS
+from zkdash.features.charts.address import CHARTS
+
+NAMES = [f"c{size}" for size in range(1, 9)]
+URL = f"/charts?{between()}"
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory):
+    """The figures of c1 to c8 grow with their numbers. c2 and c8 only allow srvr."""
+    async with running_site(tmp_path_factory.mktemp("site"), *NAMES) as site:
+        for size, name in enumerate(NAMES, 1):
+            await record_history(site, name, size, has_only_srvr=size in (2, 8))
+        set_tags(site, {"c1": "env=prod", "c3": "env=prod"})
+        yield site
+
+
+@pytest.fixture
+async def own_site(tmp_path):
+    async with running_site(tmp_path, "a", "b", "zqout") as site:
+        for name, size in (("a", 1), ("b", 2), ("zqout", 900)):
+            await record_history(site, name, size)
+        yield site
+
+
+def to_number(text):
+    return float(re.match(r"[\d,.]+", text)[0].replace(",", ""))
+
+
+def combine_own_series(answer, metric):
+    """Return the average and the peak of a cluster, from the points that its own charts draw for each server."""
+    combine = sum if metric in ("packets_received", "num_alive_connections") else max
+    servers = [series for series in answer["series"] if series["metric"] == metric]
+
+    def combine_servers(column):
+        points = zip(*(series.get(column) or series["avg"] for series in servers), strict=True)
+        return [combine(known) for point in points if (known := [value for value in point if value is not None])]
+
+    return fmean(combine_servers("avg")), max(combine_servers("avg" if combine is sum else "max"))
+
+
+@pytest.mark.parametrize(
+    "since", [SINCE, UNTIL - 9 * HOUR_MS, UNTIL - 6 * DAY_MS], ids=["samples", "minutes", "quarters"]
+)
+async def test_figures_equal_those_of_each_clusters_own_charts(own_site, since):
+    await own_site.platform.history.run_upkeep()
+    page = await own_site.text(f"/charts?{between(since)}")
+
+    for name in ("a", "b", "zqout"):
+        own_page = await own_site.text(f"/clusters/{name}/charts?{between(since)}")
+        answer = json.loads(await own_site.text(f"/clusters/{name}/series.json?since={since}&until={UNTIL}"))
+        for metric, chart in CHARTS.items():
+            average, peak = read_legend(page, metric)[name]
+            own_average, own_peak = combine_own_series(answer, metric)
+            assert peak == chart.format(own_peak), metric
+            assert to_number(average) == pytest.approx(to_number(chart.format(own_average)), rel=0.005), metric
+            printed = re.search(rf'<p class="chart__figures" id="figures-{metric}".*?</p>', own_page)[0]
+            assert Page(printed).line == f"Average {average} Peak {peak}"
+
+
+@READS
+async def test_same_top_five_are_in_every_chart_and_the_others_are_a_band(shared_site):
+    page = await shared_site.text(URL)
+    assert "8 clusters" in Page(page).line
+    assert read_legend(page, "sync_latency")["c8"][1] == "40 ms"
+    assert list(read_legend(page, "znode_count")) == ["c8", "c7", "c6", "c5", "c4", "3 others"]
+    assert read_legend(page, "znode_count")["3 others"][1] == "3,082"
+
+    assert list(read_legend(page, "approximate_data_size")) == ["c7", "c6", "c5", "c4", "c8", "2 others"]
+    assert read_legend(page, "approximate_data_size")["c8"] == ["Only allows srvr"]
+    assert "Without 1 cluster that only allows srvr" in Page(page).line
+
+
+@READS
+async def test_url_keeps_the_ranking_and_the_list_of_the_others(shared_site):
+    page = await shared_site.text(f"{URL}&by=approximate_data_size&others=znode_count")
+    assert list(read_legend(page, "znode_count")) == ["c7", "c6", "c5", "c4", "c3", "3 others", "c8", "c2", "c1"]
+    assert "/charts?by=approximate_data_size&others=znode_count&range=7d" in Page(page).links
+    assert any(link.startswith("/clusters/c7/charts?range=own&from=") for link in Page(page).links)
+
+
+@READS
+@pytest.mark.parametrize(("search", "names"), [("env%3Dprod", ["c3", "c1"]), ("C4", ["c4"])])
+async def test_filter_is_that_of_the_overview(shared_site, search, names):
+    page = await shared_site.text(f"{URL}&q={search}")
+    assert list(read_legend(page, "znode_count")) == names
+    assert f"{len(names)} of 8 clusters" in Page(page).line
+
+
+@READS
+async def test_stock_servers_lack_only_the_data_size(shared_site):
+    page = await shared_site.text(f"{URL}&q=c2")
+    assert re.findall(r'class="compared" id="chart-(\w+)"', page) == list(CHARTS)[:-1]
+    assert "See data size" in page
+
+
+@READS
+async def test_invalid_parameters_are_explained_and_extreme_ranges_work(shared_site):
+    assert "Unknown metric" in await shared_site.text("/charts?by=zzz", 400)
+    assert "c8" in read_legend(
+        await shared_site.text("/charts?from=1970-01-02T00:00&to=9000-01-01T00:00"), "znode_count"
+    )
+
+
+async def test_clusters_on_the_same_servers_are_one_line_with_one_band_for_an_outage(own_site):
+    own_site.platform.clusters.paths = ["a", "b"]
+    await lose(own_site, "a", "b")
+    url = f"/charts?{between().partition('&to=')[0]}"
+
+    async def list_bands():
+        return re.findall(r'data-label="([^":]+):', await own_site.text(url))
+
+    assert await until(list_bands) == ["a, b"]
+    assert list(read_legend(await own_site.text(url), "znode_count")) == ["zqout", "a, b"]
+
+
+@pytest.mark.parametrize("reader", ["viewer", "live", "fixed", "team"])
+async def test_reader_gets_nothing_of_other_clusters(own_site, reader):
+    own_site.platform.clusters.paths = ["b", "zqout"]
+    await lose(own_site, "zqout")
+    url = f"/charts?{between().partition('&to=')[0]}"
+
+    async def has_band():
+        return "zqout: " in await own_site.text(url)
+
+    await until(has_band)
+    own_site.platform.access = Door(own_site.platform.access)
+    own_site.platform.access.person = person(Role.ADMIN)
+    if reader == "viewer":
+        own_site.platform.access.person = person(Role.VIEWER, clusters=("a", "b"))
+    elif reader == "team":
+        url = await share(own_site, **team_form("a", "b")) + url
+    else:
+        url = await share(own_site, f"{url}&q=cluster+in+(a,b)", reader)
+
+    page = await own_site.text(url)
+    assert "zqout" not in page
+    assert '<rect class="chart-band' not in page
+    assert 'id="cluster-count">2 clusters<' in page
+    assert list(read_legend(page, "znode_count")) == ["b", "a"]
+    assert 'aria-label="From 0 to 4,000"' in page

@@ -1,0 +1,1 @@
+"""The charts across clusters, with a line for each."""

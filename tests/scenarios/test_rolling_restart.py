@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from pathlib import Path
 
 from tests.conftest import kazoo_client
 from tests.support.builders.config import scaled_delays
@@ -11,8 +12,10 @@ from tests.support.deadlines import patience_s
 from tests.support.network.http import request
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble
+from tests.support.website.html import Page
 
 PROBES = "probe_every = 1s\nprobe_full_every = 2s"
+NEXT_SERVER = r"(?:restart|Restart) (\S+?:\d+) (?:next|last)"
 CONFIG = """
 [alert:everything]
 type = command
@@ -44,7 +47,7 @@ def test_rolling_restart_that_follows_the_advice_sends_no_notification(
         text = page()
         if "All servers have restarted and are back up." in text:
             return "done"
-        found = re.search(r"(?:restart|Restart) (\S+?:\d+) (?:next|last)", text)
+        found = re.search(NEXT_SERVER, text)
         assert found is None or found[1] not in restarted, f"{found[1]} has just restarted"
         return found[1] if found else None
 
@@ -66,3 +69,36 @@ def test_rolling_restart_that_follows_the_advice_sends_no_notification(
             dash.restart()
     assert sorted(restarted) == sorted(server.address for server in own_ensemble.servers)
     assert not (dash.folder / "notified").exists()
+
+
+def test_stock_servers_are_named_one_after_the_other_and_the_timeline_says_why(
+    tmp_path: Path, zkdash: Callable[..., ZkDashProcess]
+) -> None:
+    ensemble = Ensemble(3, tmp_path / "stock", whitelist="srvr")
+    try:
+        ensemble.start()
+        dash = zkdash(f"prod={ensemble.hosts}", config=scaled_delays(f"{PROBES}\nadmin = off")).start()
+        dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 2 * patience_s(), "a healthy cluster")
+        leader = ensemble.leader().address
+        headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": dash.url("")}
+        assert request(dash.port, "POST", "/clusters/prod/restart", headers=headers, body=b"by=Ada").status == 303
+
+        def read(path: str = "/clusters/prod/restart") -> str:
+            return Page(dash.get(path).body.decode()).line
+
+        restarted: list[str] = []
+        for _ in ensemble.servers:
+            named = dash.wait_for(lambda: re.search(NEXT_SERVER, read()), 3 * patience_s(), "the next advice")
+            restarted.append(named[1])
+            server = ensemble.server_at(named[1])
+            server.stop()
+            dash.wait_for(lambda: "if it's stopped" in read(), patience_s(), "the server to be missed")
+            server.start(2 * patience_s())
+
+        dash.wait_for(lambda: "All servers have been down and are back up." in read(), 3 * patience_s(), "the end")
+        assert len(set(restarted)) == 3
+        assert restarted[-1] == leader
+        assert "in progress" not in read()
+        dash.wait_for(lambda: "Rolling restart by Ada" in read("/timeline"), patience_s(), "the timeline")
+    finally:
+        ensemble.kill()

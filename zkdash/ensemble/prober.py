@@ -23,6 +23,7 @@ from kazoo.exceptions import KazooException
 from zkdash.common.clock import ClockWatch, now_ms, wait_for_tick
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel
+from zkdash.ensemble.comebacks import advance_presence
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
 from zkdash.ensemble.extra_rounds import EXTRA_ROUND_GAP_S, MAX_EXTRA_ROUNDS, RoundBudget
 from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
@@ -247,6 +248,7 @@ class EnsembleProber:
             last_serving_samples=shift_samples(self.status.last_serving_samples),
             restarts=shift_timestamps(self.status.restarts),
             last_unavailable_at=shift_timestamps(self.status.last_unavailable_at),
+            presence={name: each.shift(by_ms) for name, each in self.status.presence.items()},
         )
         self._answered_at_by_server = shift_timestamps(self._answered_at_by_server)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
@@ -813,7 +815,11 @@ class EnsembleProber:
         verdict = account_for_stuck_writes(status.verdict, writes)
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
-        self.status = replace(status, verdict=verdict, last_unavailable_at=last_unavailable_at, writes=writes)
+        without_uptime = [each for each in samples if not each.full and each.server not in self._last_uptime_samples]
+        presence = advance_presence(previous_status.presence, without_uptime, status.samples.values())
+        self.status = replace(
+            status, verdict=verdict, last_unavailable_at=last_unavailable_at, presence=presence, writes=writes
+        )
 
         # The lag changes all the time, so it's left out of the comparison.
         has_verdict_changed = replace(previous_status.verdict, lag=verdict.lag) != verdict

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from zkdash.ensemble.comebacks import Presence, advance_presence
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, choose_first_sample_of_process
 from zkdash.ensemble.verdict import EnsembleStatus, assess_ensemble
 from zkdash.features.restart.advice import SETTLING_TIME_MS, RestartAdvice, advise, has_settled
@@ -15,6 +16,7 @@ from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 NOW = 1_750_000_000_000
 BEGAN = NOW - 600_000
 L, F, OUT, DOWN = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.READ_ONLY, None
+UNSEEN = "zk2 may have restarted already, but zkdash didn't see it down."
 
 
 def advice(
@@ -182,13 +184,66 @@ def test_restart_of_a_single_server_is_announced_as_an_outage() -> None:
     assert "has no fault tolerance" in advice(ServerRole.STANDALONE).sentence
 
 
-def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
-    assert "last restarted" in advice(L, F, F, uptime_ms=None).sentence
+def watch_stock_servers(*rounds: str) -> EnsembleStatus:
+    """The first round is before the start. "L1:50" leads in epoch 1 and has received 50 packets, "F:3" follows, "S:3"
+    is standalone, "-" is down, and "?" isn't serving.
+    """
+    presence: dict[str, Presence] = {}
+    away: dict[int, int] = {}
+    for index, line in enumerate(rounds):
+        at = BEGAN - 1000 + 2000 * index
+        words = line.split()
+        roles = {"L": L, "F": F, "S": ServerRole.STANDALONE, "-": DOWN, "?": ServerRole.LOOKING}
+        status = status_of(*(roles[word[0]] for word in words), uptime_ms=None)
+        samples = []
+        for number, (word, sample) in enumerate(zip(words, status.samples.values(), strict=True), 1):
+            epoch, _, packets = word[1:].partition(":")
+            if packets:
+                metrics = {"packets_received": int(packets)}
+                samples.append(replace(sample, at=at, zxid=int(epoch or 1) << 32, metrics=metrics))
+            else:
+                samples.append(replace(sample, at=at, ok=False))
+                away[number] = at
+        presence = advance_presence(presence, samples, samples)
+    return replace(status, presence=presence, last_unavailable_at={f"zk{number}": at for number, at in away.items()})
+
+
+@pytest.mark.parametrize(
+    ("rounds", "sentence"),
+    [
+        ([], "It's safe to restart zk2 next."),
+        (["L1:51 - F:51"], "Wait: zk2 is not serving requests yet. Start zk2 if it's stopped."),
+        (["L1:51 - F:51", "L1:52 ? F:52", "L1:53 F:1 F:53"], "It's safe to restart zk3 next."),
+        (["L1:51 F:1 F:51"], "It's safe to restart zk3 next."),  # it was back before the next probe
+        (["L1:51 F:51 F:1"], "It's safe to restart zk2 next."),
+        (["L1:51 F:1 F:1"], "Restart zk1 last: it's the leader, so requests will pause during the election."),
+        (["L1:51 F:1 F:1", "- ? ?", "F:1 L2:1 F:1"], "All servers have been down and are back up."),
+        # Neither an election nor a broken tunnel restarts a server.
+        (["? ? ?", "L2:1 F:1 F:1"], f"It's safe to restart zk2 next. {UNSEEN}"),
+        (["- - -", "L1:51 F:51 F:51"], f"It's safe to restart zk2 next. {UNSEEN}"),
+        (["- ? ?", "F:1 F:1 L2:1"], f"It's safe to restart zk2 next. {UNSEEN}"),
+    ],
+)
+def test_next_stock_server_is_the_first_that_was_not_seen_down(rounds: list[str], sentence: str) -> None:
+    assert advise(watch_stock_servers("L1:50 F:50 F:50", *rounds), BEGAN).sentence == sentence
+
+
+def test_only_what_stock_servers_did_since_the_start_counts() -> None:
+    status = watch_stock_servers("L1:50 F:50 F:50", "L1:51 F:1 F:51")
+    assert advise(status, BEGAN + 2000).sentence == "It's safe to restart zk2 next."
+    assert advise(watch_stock_servers("L1:50 F:50 F:50"), BEGAN - 2000).sentence.endswith(UNSEEN), (
+        "zkdash wasn't running"
+    )
+
+
+def test_restart_of_stock_servers_settles() -> None:
+    assert has_settled(watch_stock_servers("S:50", "S:1"), BEGAN, NOW)
+    assert not has_settled(watch_stock_servers("S:50", "S:51"), BEGAN, NOW)
 
 
 def test_servers_without_uptimes_are_not_to_be_restarted_despite_a_blocker() -> None:
     blocked = advise(status_of(L, F, F, uptime_ms=None), BEGAN, "a certificate has expired.")
-    assert (blocked.sentence, blocked.lacks_uptimes) == ("Wait: a certificate has expired.", False)
+    assert (blocked.sentence, blocked.next) == ("Wait: a certificate has expired.", "")
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])

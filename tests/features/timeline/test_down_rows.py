@@ -15,6 +15,7 @@ from tests.support.website.site import message, message_with, running_site
 from tests.support.website.trouble import disconnect_briefly, record_servers, report_server, set_servers
 from zkdash.access.permissions import Role
 from zkdash.access.policies import CURRENT_EDITION, FOURTH_EDITION
+from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Severity
 from zkdash.features.timeline import outage_list
@@ -132,3 +133,27 @@ async def test_only_new_links_show_it_and_none_names_a_receiver(site, url, editi
 
 async def shows_bar(site, url):
     return "lane__bar--server-down" in await site.text(url)
+
+
+async def test_silence_arrives_live_with_reason_and_author_for_those_who_may_read_it(site):
+    await stop_server(site)
+    async with await site.listen("/timeline") as viewer:
+        await message(viewer)
+        draft = SilenceDraft(Matchers(("a", "b"), subjects=("zk3",)), "new <disk>", "zqada", ends_at=now_ms() + 60_000)
+        await site.platform.alerts.actions.add_silence(draft)
+        await message_with(viewer, "new &lt;disk&gt;")
+    assert (await read(site)).count("zk3 silenced by zqada: “new <disk>”") == 2, "in the row and the pane"
+    assert not re.search("silenced|zqada|disk&gt;", await site.text(await share(site, "/timeline?view=outages")))
+
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.VIEWER, ("a",))
+    text = await read(site)
+    assert "zk3 is down" in text
+    assert not re.search("silenced for|silenced by|zqada|<disk>", text)
+
+
+async def test_pane_says_that_no_receiver_gets_a_warning(site):
+    await stop_server(site)
+    await report_server(site, "a", "server-down", "zk3:2181", Severity.WARNING)
+
+    assert "Notified Nobody. No receiver gets this alert." in await read(site)

@@ -216,7 +216,8 @@ async def test_parts_of_an_outage_that_outlasts_its_maintenance_link_to_each_oth
 
         assert "This part ends with the planned maintenance" in planned
         assert '<a href="/timeline/outages/2">' in planned.partition("Afterwards")[2].partition("</dd>")[0]
-        assert not re.search("Resolved|(period|badge)--lost|zqprivate", planned)
+        assert not re.search("Resolved|(period|badge)--lost", planned)
+        assert "zqprivate" in planned.partition('id="planned-work" data-not-shared')[2].partition("</dd>")[0]
         assert "which the problem outlasted" in rest
         assert f'<a href="{PAGE}">' in rest.partition("Before:")[2].partition("</dd>")[0]
         assert "Session CONNECTED" in rest

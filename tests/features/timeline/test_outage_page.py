@@ -20,8 +20,9 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may, person
-from tests.support.website.share_links import date_back_links
+from tests.support.website.share_links import date_back_links, share
 from tests.support.website.site import READS, Site, running_site
+from tests.support.website.trouble import start_maintenance
 from zkdash.access.permissions import Role
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import ClusterApplications
@@ -289,8 +290,22 @@ async def test_outage_is_not_acknowledged_by_the_dead_server_before_it(site: Sit
     loss = await lose(site)
     assert re.search(r'id="acknowledged">\s*No<', await site.text(OUTAGE))
 
-    await site.platform.alerts.actions.acknowledge(loss.id, "bob", "")
-    assert re.search(r'id="acknowledged">\s*by bob', await site.text(OUTAGE))
+    await site.platform.alerts.actions.acknowledge(loss.id, "bob", "on my way")
+    page = await site.text(OUTAGE)
+    assert re.search(r'id="acknowledged">\s*by bob', page)
+    assert re.search("Acknowledged by bob, .*: “on my way” Cause", Page(page).line), "it stands at the top"
+    assert "on my way" not in await site.text(await share(site, OUTAGE))
+
+
+async def test_report_names_the_maintenance_but_its_link_does_not(site: Site) -> None:
+    await start_maintenance(site, "a")
+    await lose(site)
+
+    assert "Maintenance by ada: “upgrade” since" in Page(await site.text(OUTAGE)).line
+    assert re.search(
+        r"^- Maintenance by ada, since \S+: upgrade\n", await site.text(f"{OUTAGE}/story.md"), re.MULTILINE
+    )
+    assert not re.search("by ada|upgrade", await site.text(await share(site, OUTAGE)))
 
 
 @pytest.mark.parametrize(("rule", "title"), [("data-lost", "Data loss"), ("app-unavailable", "Application problem")])

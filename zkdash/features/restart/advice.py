@@ -9,22 +9,9 @@ from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.history.state_log import RECENT_RESTARTS_MS
 
-RULES = (
-    "suspended",
-    "server-down",
-    "quorum-at-risk",
-    "followers-behind",
-    "pending-syncs",
-    "election",
-    "restarted",
-    "drift",
-    "zxid-lag",
-)
-"""The rules that are expected to fire during a rolling restart. A lost quorum or cluster isn't expected."""
-
 MAX_RESTART_DURATION_MS = RECENT_RESTARTS_MS
 SETTLING_TIME_MS = 6 * 60_000
-"""How long after the last restart all of these rules have resolved: `restarted` and `election` take 5 minutes."""
+"""How long after the last restart all of its rules have resolved: `restarted` and `election` take 5 minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +23,8 @@ class RestartStep:
     """UTC ms; None if it hasn't restarted, or if that isn't known."""
     is_certain: bool
     """Whether zkdash can tell if it has restarted."""
+    is_inferred: bool = False
+    """Whether it reports no uptime, so that zkdash only knows whether it has been down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +35,6 @@ class RestartAdvice:
     next: str = ""
     done: bool = False
     steps: tuple[RestartStep, ...] = ()
-    lacks_uptimes: bool = False
-    """Whether nothing is wrong, but zkdash can't name the next server."""
 
 
 def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str = "") -> RestartAdvice:
@@ -58,23 +45,26 @@ def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str =
     """
     steps = _list_steps(status, rolling_restart_began_at)
     remaining_steps = [step for step in steps if step.restarted_at is None]
+    restarted = "been down" if any(step.is_inferred for step in steps) else "restarted"
     if steps and not remaining_steps and _are_all_serving(status):
-        return RestartAdvice("All servers have restarted and are back up.", done=True, steps=steps)
+        return RestartAdvice(f"All servers have {restarted} and are back up.", done=True, steps=steps)
 
     reason_to_wait = _advise_on_quorum(status.verdict, has_servers=bool(steps)) or _advise_on_servers(status.verdict)
     if reason_to_wait:
         return RestartAdvice(reason_to_wait, steps=steps)
     if not remaining_steps:
-        return RestartAdvice("All servers have restarted.", steps=steps)
+        return RestartAdvice(f"All servers have {restarted}.", steps=steps)
     is_first_restart = len(remaining_steps) == len(steps)
     if blocker and is_first_restart:
         return RestartAdvice(f"Wait: {blocker}", steps=steps)
-    if advice_on_uptimes := _advise_on_uptimes(status, remaining_steps):
-        return RestartAdvice(advice_on_uptimes, steps=steps, lacks_uptimes=True)
+    if unchecked := [step.server for step in remaining_steps if _awaits_uptime(status, step)]:
+        return RestartAdvice(f"Wait: zkdash is checking the uptime of {listed(unchecked)}.", steps=steps)
 
     step = remaining_steps[0]
     sentence = _recommend_restart(status.verdict, step.server)
-    if not step.is_certain:
+    if step.is_inferred and not step.is_certain:
+        sentence += f" {step.server} may have restarted already, but zkdash didn't see it down."
+    elif not step.is_certain:
         sentence += f" {step.server} may have restarted already: zkdash can't tell that from an election."
     return RestartAdvice(sentence, next=step.server, steps=steps)
 
@@ -103,12 +93,24 @@ def _to_step(status: EnsembleStatus, server: str, rolling_restart_began_at: int)
             last_started_at = max(last_started_at, serving_since)
 
     has_restarted = last_started_at >= rolling_restart_began_at
-    has_run_all_along = _is_start_time_known(status, server) and serving_since < rolling_restart_began_at
-    return RestartStep(
-        server=server,
-        restarted_at=last_started_at if has_restarted else None,
-        is_certain=has_restarted or has_run_all_along,
-    )
+    if has_restarted:
+        return RestartStep(server, last_started_at, is_certain=True)
+
+    presence = status.presence.get(server)
+    if presence is not None and (presence.back_at or 0) >= rolling_restart_began_at:
+        return RestartStep(server, presence.back_at, is_certain=True, is_inferred=True)
+    if not _reports_no_uptime(status, server):
+        has_run_all_along = _is_start_time_known(status, server) and serving_since < rolling_restart_began_at
+        return RestartStep(server, None, is_certain=has_run_all_along)
+
+    was_watched = presence is not None and presence.seen_since <= rolling_restart_began_at
+    has_kept_serving = status.last_unavailable_at.get(server, 0) < rolling_restart_began_at
+    return RestartStep(server, None, is_certain=was_watched and has_kept_serving, is_inferred=True)
+
+
+def _reports_no_uptime(status: EnsembleStatus, server: str) -> bool:
+    sample = status.full_samples.get(server)
+    return sample is not None and sample.ok and sample.uptime_ms is None and server not in status.first_full_samples
 
 
 def _has_served_nonstop_since_start(sample: Sample) -> bool:
@@ -174,20 +176,11 @@ def _advise_on_servers(verdict: Verdict) -> str:
     return ""
 
 
-def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep]) -> str:
-    """Return what to do if a server hasn't said since when it runs, otherwise ""."""
-    unknown_servers = [step.server for step in remaining_steps if not _is_start_time_known(status, step.server)]
-
-    not_probed_yet = [server for server in unknown_servers if not _was_probed_since_outage(status, server)]
-    if not_probed_yet:
-        return f"Wait: zkdash is checking the uptime of {listed(not_probed_yet)}."
-
-    if unknown_servers:
-        return (
-            f"zkdash can't see when {listed(unknown_servers)} last restarted. "
-            "Restart one server at a time, the leader last, and wait until it's serving again."
-        )
-    return ""
+def _awaits_uptime(status: EnsembleStatus, step: RestartStep) -> bool:
+    """Return whether the next full probe may show that a server has restarted."""
+    if step.is_inferred or _is_start_time_known(status, step.server):
+        return False
+    return not _was_probed_since_outage(status, step.server)
 
 
 def _recommend_restart(verdict: Verdict, server: str) -> str:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from aiohttp import web
 
 from zkdash.access.permissions import find_reason_against_silencing
+from zkdash.alerts.rolling_restart import REASON, RULES
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import Application
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.clusters.servers import ServerRow, build_row
 from zkdash.features.forecast.pages import FORECASTS
-from zkdash.features.restart.advice import MAX_RESTART_DURATION_MS, RULES, advise
+from zkdash.features.restart.advice import MAX_RESTART_DURATION_MS, advise
 from zkdash.features.restart.service import is_for_restart
 from zkdash.status.wording import describe_zookeeper
 from zkdash.web.components.applications import build_application_url, visible_applications
@@ -25,8 +26,6 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
-
-REASON = "Rolling restart"
 
 
 async def show_restart(request: web.Request) -> web.Response:

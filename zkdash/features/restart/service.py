@@ -5,21 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
+from zkdash.alerts.rolling_restart import is_rolling_restart
 from zkdash.alerts.service import AlertService
-from zkdash.alerts.silences import Matchers, Silence
+from zkdash.alerts.silences import Silence
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.services import Service
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
-from zkdash.features.restart.advice import RULES, has_settled
+from zkdash.features.restart.advice import has_settled
 from zkdash.store.errors import StoreUnavailable
 
 
 def is_for_restart(silence: Silence, cluster: str) -> bool:
-    clusters = silence.matchers.clusters
-    silences_restart_rules = silence.matchers == Matchers(clusters=clusters, rules=RULES)
-    return silences_restart_rules and cluster in clusters and silence.is_active(now_ms())
+    return is_rolling_restart(silence) and cluster in silence.matchers.clusters and silence.is_active(now_ms())
 
 
 class RestartSilences(Service):

@@ -119,6 +119,8 @@ def _list_notified(
         return []
     if history is None:
         return [NotifiedLine("Nobody yet: no alert has fired" if is_ongoing else "Nobody: no alert fired")]
+    if history.is_unrouted:
+        return [NotifiedLine("Nobody. No receiver gets this alert.")]
 
     first_by_route: dict[str, Delivery] = {}
     for delivery in reversed(history.deliveries):

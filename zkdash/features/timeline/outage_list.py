@@ -22,6 +22,7 @@ from zkdash.features.timeline.down_rows import (
 )
 from zkdash.features.timeline.explanation import Explanation, read_election_results, read_explanation
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
+from zkdash.features.timeline.planned_work import PlannedWork, list_failures, read_planned_work
 from zkdash.features.timeline.session_trail import MinorLines, Trail, build_trail, read_minor_lines, slice_lane
 from zkdash.status.down_periods import SAME_MOMENT_MS, DownPeriod
 from zkdash.status.outage_counts import PeriodsByKind, count_records, keep_one_for_each_failure
@@ -118,13 +119,14 @@ class OutagesOfPeriod:
 class OutageList:
     """A page of rows. The next one continues `before` this time (UTC ms); None if there is none.
 
-    `trails` and `notes` are by the ids of the rows. The selected row is explained beside the list.
+    `trails`, `notes` and `planned` are by the ids of the rows. The selected row is explained beside the list.
     """
 
     rows: Sequence[Row] = ()
     before: int | None = None
     trails: Mapping[int | str, Trail] = field(default_factory=dict)
     notes: Mapping[int | str, str] = field(default_factory=dict)
+    planned: Mapping[int | str, Sequence[PlannedWork]] = field(default_factory=dict)
     minor: MinorLines = field(default_factory=MinorLines)
     selected: Row | None = None
     explanation: Explanation = field(default_factory=Explanation)
@@ -251,8 +253,10 @@ async def read_page(visible: Visible, period: OutagesOfPeriod, address: Timeline
     page = [*ongoing_rows, *listed_past_rows]
 
     selected = await _find_selected_row(visible, period, address) or next(iter(page), None)
+    failures = {row.id: list_failures(row, now) for row in (*page, selected) if row is not None}
     outages = OutageList(
         rows=page,
+        planned=await read_planned_work(visible, failures, now),
         before=oldest_start if len(listed_past_rows) < len(past_rows) else None,
         selected=selected,
         explanation=Explanation() if selected is None else await read_explanation(visible, selected, now),

@@ -68,6 +68,8 @@ class NotificationHistory:
     """What will be sent, and what wasn't and why."""
     escalation: NotificationLine | None = None
     first_sent_at: int | None = None
+    is_unrouted: bool = False
+    """Whether no route matches the incidents."""
 
     @property
     def entries(self) -> list[Entry]:
@@ -116,7 +118,8 @@ async def read_notification_history(
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell", text=text))
         first_sent_at = None
     escalation = find_visible_escalation(alerts, group, records.notifications)
-    return NotificationHistory(deliveries, entries + _list_silence_entries(records, about), escalation, first_sent_at)
+    remarks = entries + _list_silence_entries(records, about)
+    return NotificationHistory(deliveries, remarks, escalation, first_sent_at, is_unrouted=not deliveries and not lines)
 
 
 def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:

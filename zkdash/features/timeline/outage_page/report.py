@@ -21,6 +21,7 @@ from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE
 from zkdash.features.timeline.outage_page.marking import read_marking
 from zkdash.features.timeline.outage_page.recording import Recording, read_narrow_window, read_recordings, read_window
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
+from zkdash.features.timeline.planned_work import Failure, PlannedWork, read_planned_work
 from zkdash.features.timeline.story_view import MAX_LOSSES, read_losses_in_outage
 from zkdash.rules.rule import Impact
 from zkdash.status.marks import Marking
@@ -70,6 +71,7 @@ class OutageReport:
     """The transition in which zkdash's session lost its server."""
     first_notified_at: int | None = None
     marking: Marking | None = None
+    planned: Sequence[PlannedWork] = ()
 
     @property
     def may_have_more_losses(self) -> bool:
@@ -102,6 +104,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
     related = None if is_story else await read_related(visible, outage, now)
     charts = [] if is_story else await _read_charts(visible, outage, window)
     cluster = visible.clusters.get(outage.cluster)
+    planned = await read_planned_work(visible, {outage.id: [Failure.of_outage(outage, now)]}, now)
     return OutageReport(
         outage=outage,
         figure=build_figure(window, recordings, charts),
@@ -117,6 +120,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         disconnect=None if is_for_share_link(request) else _find_disconnect(recordings[0], outage),
         first_notified_at=notifications.first_sent_at,
         marking=await read_marking(request, outage),
+        planned=planned.get(outage.id, ()),
     )
 
 

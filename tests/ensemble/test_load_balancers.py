@@ -44,7 +44,7 @@ def test_failure_scenario_counts_the_address_as_one_voter() -> None:
 
 
 def test_summary_warns_against_restarts_while_a_voter_is_missing() -> None:
-    missing, complete = (describe_connected_cluster(with_followers(count).verdict) for count in (1, 2))
+    missing, complete = (describe_connected_cluster(with_followers(count)) for count in (1, 2))
     assert missing.sentence.startswith("2 of 3")
     assert "don't restart" in missing.effect_on_clients
     assert "restart" not in complete.effect_on_clients

@@ -32,9 +32,7 @@ def describe_everywhere(status):
     texts = [
         status.verdict.sentence,
         "".join(explain_servers(status)),
-        describe_connected_cluster(status.verdict).sentence
-        if status.verdict.serving
-        else describe_answering_servers(status),
+        describe_connected_cluster(status).sentence if status.verdict.serving else describe_answering_servers(status),
         choose_first_step(status, "", ("zk1", 2181)).text,
         *(mark.description for mark in list_server_marks(status)),
         *(f"{alert.summary} {alert.advice}" for alert in down_alerts if alert.is_true),

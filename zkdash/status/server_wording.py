@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from zkdash.common.words import capitalise, count, listed
@@ -116,7 +117,8 @@ def describe_missing_quorum(verdict: Verdict) -> str:
     return f"No quorum: {describe_answering_count(verdict)}."
 
 
-def describe_connected_cluster(verdict: Verdict) -> Description:
+def describe_connected_cluster(ensemble: EnsembleStatus) -> Description:
+    verdict = ensemble.verdict
     if verdict.health not in SERVING_HEALTHS or not verdict.serving:
         return Description("Connected.", "zkdash can read. The status of individual servers is unknown.")
 
@@ -131,8 +133,8 @@ def describe_connected_cluster(verdict: Verdict) -> Description:
     if verdict.servers <= 1:
         return Description(_describe_single_serving_server(verdict), effect_on_clients)
 
-    if verdict.unreachable or verdict.nameless or verdict.unknown:
-        headline = _describe_partly_known_servers(verdict)
+    if is_partly_known(verdict):
+        headline = _describe_partly_known_servers(verdict, name_servers(ensemble))
     elif verdict.serving == verdict.servers:
         headline = f"All {verdict.servers} servers are serving."
     else:
@@ -156,19 +158,21 @@ def _list_wrong_addresses(verdict: Verdict) -> list[str]:
     return sentences
 
 
-def _describe_partly_known_servers(verdict: Verdict) -> str:
-    """Describe how many servers are serving when the status of some is unknown."""
-    unreachable_count = len(verdict.drop_tls_failed(verdict.unreachable)) + verdict.nameless
-    unknown_count = len(verdict.unknown)
-    failed_count = verdict.servers - verdict.serving - unreachable_count - unknown_count - len(verdict.tls_failed)
+def is_partly_known(verdict: Verdict) -> bool:
+    """Return whether zkdash sees some servers of an ensemble serve, and doesn't know about others."""
+    has_unknown_servers = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
+    return has_unknown_servers and verdict.serving > 0 and verdict.servers > 1 and not verdict.is_behind_balancer
 
-    parts = [count(verdict.serving, "server is serving", "servers are serving")]
-    if failed_count > 0:
-        parts.append(f"{failed_count} not serving")
-    if verdict.tls_failed:
-        parts.append(f"{len(verdict.tls_failed)} with a TLS error")
-    if unreachable_count:
-        parts.append(f"{unreachable_count} unreachable from zkdash")
-    if unknown_count:
-        parts.append(f"{unknown_count} with unknown status")
+
+def _describe_partly_known_servers(verdict: Verdict, short_names: Mapping[str, str]) -> str:
+    parts = [f"{verdict.serving} of {verdict.servers} serving", *describe_failed_servers(verdict, short_names)]
+
+    unreachable = [short_names.get(name, name) for name in verdict.drop_tls_failed(verdict.unreachable)]
+    verb = "is" if len(unreachable) + verdict.nameless == 1 else "are"
+    if verdict.nameless:
+        unreachable.append(f"{verdict.nameless} more")
+    if unreachable:
+        parts.append(f"{listed(unreachable)} {verb} unreachable")
+    if verdict.unknown:
+        parts.append(f"the status of {listed(short_names.get(name, name) for name in verdict.unknown)} is unknown")
     return f"{'; '.join(parts)}."

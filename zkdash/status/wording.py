@@ -98,10 +98,10 @@ def describe_zookeeper(condition: ClusterCondition) -> Description:
         case Problem.PATH_NOT_FOUND:
             return Description(
                 f"{condition.session.missing_path} doesn't exist in this cluster.",
-                describe_connected_cluster(verdict).sentence,
+                describe_connected_cluster(condition.ensemble).sentence,
             )
         case Problem.NONE | Problem.HEALTH_UNKNOWN | Problem.DEGRADED | Problem.AT_RISK:
-            return describe_connected_cluster(verdict)
+            return describe_connected_cluster(condition.ensemble)
     return _describe_missing_session(condition)
 
 

@@ -77,7 +77,7 @@ async def test_each_alert_of_a_dead_server_has_its_card_and_notifications(site, 
     assert "Check that ZooKeeper is running on zk3." in card
     assert "One more failure will take the cluster down." in card
     assert "Escalates to lead, unless somebody acknowledges the alert" in notifications
-    assert "no matching route" not in notifications
+    assert "no receiver gets" not in notifications
 
 
 async def test_card_of_the_lesser_alert_acknowledges_the_whole_problem(site):

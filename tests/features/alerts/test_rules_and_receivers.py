@@ -185,6 +185,18 @@ async def test_lost_quorum_notifies_the_receivers_of_lost_sessions(
     assert (await read_line(shared_site, "rule-no-leader")).endswith(end_of_line)
 
 
+@pytest.mark.parametrize(
+    ("on", "end_of_line"), [("CRITICAL", "hook via Server down"), ("WARNING", "Notifies hook"), ("LOST", "Nobody")]
+)
+@READS
+async def test_lost_fault_tolerance_names_who_hears_of_the_dead_server(
+    shared_site: Site, on: str, end_of_line: str
+) -> None:
+    change_routes(shared_site, route("http://hook.example", "hook", on=frozenset({on})))
+
+    assert (await read_line(shared_site, "rule-quorum-at-risk")).endswith(end_of_line)
+
+
 @READS
 async def test_only_receiver_has_a_sentence_if_it_misses_critical_alerts(shared_site: Site) -> None:
     change_routes(shared_site, route("http://hook.example", "hook", on=frozenset({"LOST", "RECOVERED"})))

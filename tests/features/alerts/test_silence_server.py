@@ -10,7 +10,9 @@ from tests.support.services.alerting import route
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from tests.support.website.trouble import report_server, set_servers
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.rules.firing import PendingRule
 
 pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 OWN_FORM = {"Sec-Fetch-Site": "same-origin"}
@@ -131,3 +133,21 @@ async def test_api_stores_names_as_addresses_and_warns_of_what_matches_nothing(s
     ]
     for path in ("/alerts/silences", "/alerts/silences/1", "/alerts/silences/preview?clusters=a&subjects=nosuchhost"):
         assert "nosuchhost matches no server" in await site.text(path), path
+
+
+async def test_an_hour_is_one_click(site):
+    dialog = await open_dialog(site, ZK3_PAGE)
+    assert 'name="lasts" value="1h"' in dialog
+    assert 'name="duration" value="1h"' in await site.text("/alerts/silences/new")
+
+
+async def test_silence_lists_the_pending_alerts_that_it_will_mute(site):
+    await submit(site, clusters="a", subjects="zk3:2181")
+    assert "Muted alerts None so far" in Page(await site.text("/alerts/silences/1")).line
+
+    for cluster, server in (("a", "zk1:2181"), ("b", "zk3:2181"), ("a", "zk3:2181")):
+        pending = PendingRule("server-down", subject=server, severity=Severity.CRITICAL, at=now_ms() + 60_000)
+        site.platform.alerts.current.set_pending_rules(cluster, server, (pending,))
+
+    assert Page(await site.text("/alerts/silences/1")).line.count("(pending)") == 1
+    assert "Muted alerts Server down (pending) a zk3" in Page(await site.text("/alerts/silences/1")).line

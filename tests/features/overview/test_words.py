@@ -6,6 +6,7 @@ import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,8 +15,9 @@ from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.common.clock import format_iso_time, now_ms
-from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.ensemble.verdict import NOT_PROBED, Health, Verdict
+from zkdash.features.overview.recent_events import drop_monitoring
 
 
 @pytest.fixture
@@ -126,3 +128,12 @@ async def test_lines_of_the_recent_activity_keep_their_ids(site):
     before = await read_lines()
     site["a"].drop()
     assert set() < before < await read_lines()
+
+
+@pytest.mark.parametrize(("state_before", "is_listed"), [(State.CONNECTED, False), (State.LOST, True), (None, True)])
+def test_session_after_a_start_of_zkdash_is_only_news_if_there_was_none_before(state_before, is_listed):
+    stopped = SimpleNamespace(cause=Cause.STOPPED, from_state=state_before, to_state=State.LOST)
+    started = SimpleNamespace(cause=Cause.STARTING, from_state=None, to_state=State.SUSPENDED)
+    connected = SimpleNamespace(cause=Cause.CONNECTED, from_state=State.SUSPENDED, to_state=State.CONNECTED)
+
+    assert list(drop_monitoring([stopped, started, connected])) == [connected] * is_listed

@@ -46,8 +46,10 @@ def test_a_host_is_quoted_in_the_command() -> None:
 
 
 def test_impact_has_singular_and_plural() -> None:
-    assert AffectedClients(0, 1, 0).sentence == "there was 1 connection"
-    assert AffectedClients(0, 122, 393).sentence == ("there were 122 connections and 393 ephemeral znodes")
+    assert AffectedClients(0, 1, 0).impact.startswith("1 client connection was affected")
+    assert AffectedClients(0, 122, 393).impact == (
+        "122 client connections were affected, not counting zkdash's own. The cluster had 393 ephemeral znodes."
+    )
 
 
 def history_with(own_sessions: int = 0, **metrics: dict[str, list[Any]]) -> HistoryService:

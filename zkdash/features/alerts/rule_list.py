@@ -8,7 +8,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import get_group_key
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_LEADER, Incident, is_about_one_cluster
+from zkdash.alerts.incidents import (
+    CLUSTER_IS_GONE,
+    LOST,
+    NO_LEADER,
+    QUORUM_AT_RISK,
+    SERVER_DOWN,
+    Incident,
+    is_about_one_cluster,
+)
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
@@ -37,6 +45,7 @@ from zkdash.web.core.visibility import Visible
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _MAX_SHOWN_ALERTS = 10
+_VIA_SERVER_DOWN = "via Server down"
 
 ClustersBySeverity = Mapping[Severity, set[str]]
 """The clusters in which a rule can fire with each severity."""
@@ -49,7 +58,7 @@ class Recipient:
     route: AlertConfig
     restrictions: Sequence[str]
     condition: str
-    """The one that matters most: "once LOST", "if critical", or ""."""
+    """The one that matters most: "once LOST", "if critical", "via Server down", or ""."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,14 +191,12 @@ class RuleList:
 
     def _build_row(self, rule: IncidentType) -> RuleRow:
         settings, default = get_settings(rule, EVERY_CLUSTER, self._config), get_settings(rule, "", self._defaults)
-        common = Scope(describe_limits(rule, settings), self._config.rules.find_source(rule.name, EVERY_CLUSTER))
-        exceptions = self._list_exceptions(rule, settings)
+        common, *exceptions = self._list_scopes(rule)
+        clusters_by_severity = self._group_clusters(common, *exceptions)
 
-        others = set(self._clusters).difference(*(scope.clusters for scope in exceptions))
-        clusters_by_severity = defaultdict(set, {each: set(others) for each in common.limits.by_severity if others})
-        for scope in exceptions:
-            for severity in scope.limits.by_severity:
-                clusters_by_severity[severity].update(scope.clusters)
+        recipients = self._find_recipients(rule.name, clusters_by_severity)
+        if rule.name == QUORUM_AT_RISK:
+            recipients += self._find_recipients_via_server_down(recipients, clusters_by_severity)
 
         return RuleRow(
             rule=rule.name,
@@ -199,8 +206,35 @@ class RuleList:
             default=describe_limits(rule, default) if exceptions or settings != default else None,
             severities=sorted(clusters_by_severity, key=lambda severity: severity.rank),
             firing=self._summarize_firing([alert for alert in self._alerts if alert.rule == rule.name]),
-            recipients=self._find_recipients(rule.name, clusters_by_severity),
+            recipients=recipients,
         )
+
+    def _list_scopes(self, rule: IncidentType) -> list[Scope]:
+        """Return the common one, and then the exceptions."""
+        settings = get_settings(rule, EVERY_CLUSTER, self._config)
+        common = Scope(describe_limits(rule, settings), self._config.rules.find_source(rule.name, EVERY_CLUSTER))
+        return [common, *self._list_exceptions(rule, settings)]
+
+    def _group_clusters(self, common: Scope, *exceptions: Scope) -> ClustersBySeverity:
+        others = set(self._clusters).difference(*(scope.clusters for scope in exceptions))
+        clusters_by_severity = defaultdict(set, {each: set(others) for each in common.limits.by_severity if others})
+        for scope in exceptions:
+            for severity in scope.limits.by_severity:
+                clusters_by_severity[severity].update(scope.clusters)
+        return clusters_by_severity
+
+    def _find_recipients_via_server_down(
+        self, direct: Sequence[Recipient], at_risk: ClustersBySeverity
+    ) -> list[Recipient]:
+        """A dead server is critical if it leaves no fault tolerance, so its routes hear of that, too."""
+        server_down = self._group_clusters(*self._list_scopes(incident_types()[SERVER_DOWN]))
+        clusters = server_down.get(Severity.CRITICAL, set()) & set[str]().union(*at_risk.values())
+        known = {recipient.route.name for recipient in direct}
+        return [
+            Recipient(recipient.route, [_VIA_SERVER_DOWN, *recipient.restrictions], _VIA_SERVER_DOWN)
+            for recipient in self._find_recipients(SERVER_DOWN, {Severity.CRITICAL: clusters})
+            if recipient.route.name not in known
+        ]
 
     def _list_exceptions(self, rule: IncidentType, common: RuleConfig | None) -> list[Scope]:
         rules = self._config.rules

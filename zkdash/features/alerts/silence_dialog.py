@@ -26,7 +26,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import format_rule_name
 
 _SCOPE_FIELDS = ("clusters", "rules", "severities", "subjects")
-_DURATIONS_MS = parse_spans_ms("30m", "2h")
+_DURATIONS_MS = parse_spans_ms("30m", "1h", "2h")
 _MAX_PROBLEMS = 3
 _MAX_NAMED = 3
 _RULES_OF_SERVERS = "server down, restarted, no fault tolerance left…"

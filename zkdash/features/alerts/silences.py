@@ -14,6 +14,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.access.permissions import Person, find_reason_against_silencing
+from zkdash.alerts.incidents import Incident
 from zkdash.alerts.silences import (
     MAX_PATTERN_LENGTH,
     MAX_PATTERNS,
@@ -23,6 +24,7 @@ from zkdash.alerts.silences import (
     Silence,
     SilenceDraft,
     SilenceSource,
+    find_silences_of_incident,
 )
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
@@ -62,8 +64,10 @@ from zkdash.features.alerts.silence_subjects import (
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.name_changes import NameChanges
+from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.elements import render_again
 from zkdash.web.core.failures import describe_store_error
 from zkdash.web.core.forms import InvalidFields, as_conflict, read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import get_permissions, require_person, safe_return_url
@@ -71,7 +75,7 @@ from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_i
 from zkdash.web.core.rendering import fragment, is_partial, render
 from zkdash.web.core.selectors import read_selector_field
 from zkdash.web.core.urls import url_for, url_for_silence
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.visibility import Visible, visible_to
 
 _MAX_ENDED_LISTED = 50
 """The maximum number of ended silences in the list."""
@@ -102,6 +106,8 @@ _CHOOSE_SERVER = "Select at least one server."
 UNWRITABLE_DATABASE = (
     "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
 )
+_PENDING_POLL_S = 5
+"""No message announces that a silenced rule has become pending."""
 
 
 async def list_silences(request: web.Request) -> web.Response:
@@ -137,6 +143,7 @@ async def render_silence(request: web.Request, silence: Silence) -> web.Response
         "alerts/silence.html",
         silence=silence,
         muted=await render_muted_alerts(request, silence),
+        covered=await _list_other_covered_alerts(visible_to(request), silence),
         unmatched=list_warnings(visible_to(request), silence.matchers),
         is_over=silence.is_over(now_ms()),
         extensions=EXTENSION_CHOICES,
@@ -149,6 +156,22 @@ async def render_muted_alerts(request: web.Request, silence: Silence) -> Markup:
     """Raises StoreUnavailable."""
     visible = visible_to(request)
     return await render_rows(visible, await read_rows_by_cause(visible, await visible.alerts.muted_by(silence.id)))
+
+
+async def _list_other_covered_alerts(visible: Visible, silence: Silence) -> list[Incident]:
+    """Return the open and pending alerts that a silence matches, but of which it has held back nothing so far."""
+    if not silence.is_active(now_ms()):
+        return []
+    render_again(_PENDING_POLL_S)
+
+    muted_ids = {alert.id for alert in await visible.alerts.muted_by(silence.id)}
+    alerts = [*list_open_alerts(visible), *visible.unfiltered.alerts.current.predict_incidents()]
+    covered = [
+        visible.alerts.to_visible_incident(alert)
+        for alert in alerts
+        if alert.id not in muted_ids and find_silences_of_incident([silence], alert, visible.alerts.names_of_clusters)
+    ]
+    return list(filter(None, covered))
 
 
 async def show_form(request: web.Request) -> web.Response:

@@ -1,4 +1,4 @@
-"""What the store adds to a cluster's status: who was affected, the recovery, and previous outages."""
+"""What the store adds to a cluster's status: the recovery, and previous outages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from zkdash.common.spans import DAY_MS
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageFilter, OutageKind
-from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
 
@@ -37,7 +36,6 @@ class PreviousOutages:
 
 @dataclass(frozen=True, slots=True)
 class OutageContext:
-    impact: AffectedClients | None = None
     previous: PreviousOutages | None = None
     """None if they aren't known."""
     recovered: Outage | None = None
@@ -55,16 +53,11 @@ async def read_outage_context(
     if condition.is_lost:
         since = _find_start_of_loss(recent_outages, condition.since)
         return OutageContext(
-            impact=await read_impact(dashboard.history, cluster, since, condition.ensemble),
             previous=await _read_previous_outages(visible, cluster, before=since),
             application_titles=await _read_application_titles(dashboard, cluster, now),
         )
 
-    recovered = find_recent_recovery(recent_outages, now) if condition.is_connected else None
-    if recovered is None or recovered.impact is Impact.APP_UNAVAILABLE:  # which affects no other client of ZooKeeper
-        return OutageContext(recovered=recovered)
-    impact = await read_impact(dashboard.history, cluster, recovered.started_at, condition.ensemble)
-    return OutageContext(impact=impact, recovered=recovered)
+    return OutageContext(recovered=find_recent_recovery(recent_outages, now) if condition.is_connected else None)
 
 
 def _find_start_of_loss(outages: Sequence[Outage], session_lost_at: int) -> int:

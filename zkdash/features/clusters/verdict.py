@@ -17,7 +17,7 @@ from zkdash.features.overview.failure_cards import Additions, FailureCards
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.outages import Outage
-from zkdash.status.server_wording import format_verdict_sentence
+from zkdash.status.server_wording import format_verdict_sentence, is_partly_known
 from zkdash.status.wording import describe_condition
 from zkdash.web.components.cluster_status import build_status_view
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
@@ -47,7 +47,6 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
     if condition.is_lost_unplanned:
         additions = Additions(
             first_step=step,
-            affected_clients=context.impact,
             logged_applications=context.application_titles if may_name_applications else (),
         )
         card = cards.render_for_cluster_page(cluster, visible.permissions, additions)
@@ -58,6 +57,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
     are_servers_fine = (
         condition.is_serving and ensemble.verdict.health is Health.HEALTHY and are_all_members_known(ensemble.verdict)
     )
+    names_unknown_servers = condition.is_serving and card is None and is_partly_known(ensemble.verdict)
     return fragment(
         "clusters/_verdict.html",
         cluster=cluster,
@@ -67,14 +67,13 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         description=describe_condition(condition),
         has_nothing_to_add=are_servers_fine and not status.application_problems,
         details=_describe_details(condition),
-        are_details_redundant=are_servers_fine or condition.zookeeper.level.needs_attention,
+        are_details_redundant=are_servers_fine or names_unknown_servers or condition.zookeeper.level.needs_attention,
         connection_step=find_connection_step(cluster, ensemble) if visible.policy.advice else None,
         help_path=help_path,
         warnings=list(words.list_warnings(ensemble)),
         notes=list(words.list_unreachable_servers(ensemble)),
         alerts=alerts,
         name_by_address=map_to_brief_names(ensemble),
-        impact=context.impact,
         recovered=None if _has_failed_since(context.recovered, condition) else context.recovered,
     )
 

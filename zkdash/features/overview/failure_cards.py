@@ -23,7 +23,6 @@ from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.wording import describe_condition, describe_zookeeper, explain_zookeeper
 from zkdash.web.components.cluster_status import ServerMark, StatusView, list_server_marks
 from zkdash.web.components.notified import AlertSummary, NotificationLine
-from zkdash.web.components.outage import AffectedClients
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import format_alert_name
@@ -44,7 +43,6 @@ class Additions:
     """What only a cluster's own page says about its failure."""
 
     first_step: FirstStep | None = None
-    affected_clients: AffectedClients | None = None
     logged_applications: tuple[str, ...] = ()
     help_path: str = ""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from cachetools import LRUCache
@@ -12,7 +12,7 @@ from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Cause
+from zkdash.common.events import Cause, State
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import later
 from zkdash.ensemble.names import map_to_brief_names
@@ -47,6 +47,24 @@ class Line:
         """It stays the same when newer lines are added, so that selected text remains that of this event."""
         fact = repr((min(self.clusters), self.entry.text, self.entry.source_url))
         return f"recent-{self.at}-{zlib.crc32(fact.encode()):x}"
+
+
+def drop_monitoring(events: Iterable[Event]) -> Iterator[Event]:
+    """Leave out that zkdash stopped, started, and then was connected as before. All events are of one cluster."""
+    is_starting = False
+    was_connected = False
+    for event in events:
+        if event.cause in MONITORING_CAUSES:
+            is_starting = True
+            was_connected = was_connected or event.from_state is State.CONNECTED
+            continue
+
+        is_connected = event.to_state is State.CONNECTED
+        if not (is_connected and is_starting and was_connected):
+            yield event
+        if event.to_state is not None:
+            is_starting = False
+            was_connected = is_connected
 
 
 class RecentEvents:
@@ -151,11 +169,8 @@ class RecentEvents:
 
     def _list_lines_of_cluster(self, reader: Reader, name: str) -> list[Line]:
         since = now_ms() - DAY_MS
-        events = [
-            reader.redact_event(event)
-            for event in reversed(self._recent_events)
-            if event.cluster == name and event.cause not in MONITORING_CAUSES
-        ]
+        own_events = (event for event in reversed(self._recent_events) if event.cluster == name)
+        events = [reader.redact_event(event) for event in drop_monitoring(own_events)]
         entries = list_entries(events, self._changes_by_cluster[name], since)
         cause_by_id: dict[int | None, Cause] = {event.id: event.cause for event in events}
         return [

@@ -340,6 +340,19 @@ async def test_bar_says_that_a_cluster_is_failing_until_it_recovers(async_browse
         assert warnings == []
 
 
+async def test_note_beside_acknowledge_outlasts_its_alert(async_browser, tmp_path):
+    async with site_with_page(async_browser, tmp_path, "a") as (site, page):
+        await report_server(site, "a", "server-down", "zk5:2181", Severity.CRITICAL)
+        await page.goto(str(site.client.make_url("/alerts/incidents/1")))
+        await page.get_by_label("Note for your team").fill("half a no")
+
+        await report_server(site, "a", "server-down", "zk5:2181", None)
+
+        await expect(page.locator("#incident")).to_contain_text("was down for")
+        await expect(page.get_by_label("Note for your team")).to_be_visible()
+        await expect(page.get_by_label("Note for your team")).to_have_value("half a no")
+
+
 async def test_dead_server_is_acknowledged_from_the_first_screen_of_a_phone(async_browser, tmp_path):
     async with site_with_page(async_browser, tmp_path, "a") as (site, page):
         await set_servers(site, "a", "leader, 3 × follower, down")
@@ -351,8 +364,11 @@ async def test_dead_server_is_acknowledged_from_the_first_screen_of_a_phone(asyn
             await expect(page.get_by_text(text).first).to_be_in_viewport(ratio=1)
         acknowledge = page.locator("#incident").get_by_role("button", name="Acknowledge")
         await expect(acknowledge).to_be_in_viewport(ratio=1)
+        await expect(page.get_by_label("Note for your team")).to_be_in_viewport(ratio=1)
 
+        await page.get_by_label("Note for your team").fill("on my way")
         await acknowledge.click()
+        await expect(page.locator("#acknowledged")).to_contain_text("on my way")
         await page.get_by_role("link", name="Add your name").click()
         await page.get_by_label("Your name").fill("Ada")
         await page.get_by_label("Note for your team").fill("half a no")

@@ -134,7 +134,9 @@ class Slowest:
 
 
 @contextmanager
-def zkdash(config: str, port: int, *, store_url: str = "", module: str = "zkdash") -> Iterator[ZkDash]:
+def zkdash(
+    config: str, port: int, *, store_url: str = "", module: str = "zkdash", checkout: Path = ROOT
+) -> Iterator[ZkDash]:
     """Run zkdash with this configuration. Its store is empty unless `store_url` names one."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         file = Path(folder) / "zkdash.conf"
@@ -142,7 +144,7 @@ def zkdash(config: str, port: int, *, store_url: str = "", module: str = "zkdash
         file.write_text(f"[web]\nlisten = 127.0.0.1:{port}\n[store]\nurl = {store_url}\n{config}")
         with (Path(folder) / "log").open("wb") as log:
             command = [sys.executable, "-m", module, "-c", str(file)]
-            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=ROOT)
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=checkout)
         try:
             yield ZkDash(process, port)
         except OSError:  # it doesn't answer, or not in time

@@ -12,6 +12,7 @@ from pathlib import Path
 import psutil
 
 from bench.processes import ZkDash, cpu_s, wait_for, zkdash
+from bench.results import ROOT
 from tests.support.builders.aged_store import FAILING_ROUTE, WORKING_ROUTE, Age, fill_stores, name_cluster
 from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy
@@ -83,7 +84,7 @@ class Fleet:
         return urls
 
     @contextlib.contextmanager
-    def watch(self, store_url: str, clusters: int, more_config: str = "") -> Iterator[ZkDash]:
+    def watch(self, store_url: str, clusters: int, more_config: str = "", *, checkout: Path = ROOT) -> Iterator[ZkDash]:
         """Run zkdash, and yield when it's connected to all clusters."""
         config = f"{more_config}\n{QUIET}[status:{STATUS_PAGE}]\nclusters = *\n"
         config += f"[alert:{WORKING_ROUTE}]\nurl = {self.working_receiver.url}\nclusters = c*\n"
@@ -91,7 +92,7 @@ class Fleet:
         for number, proxy in enumerate(self.proxies[:clusters]):
             config += f"[zookeeper:{name_cluster(number)}]\nservers = {proxy.address}\n"
 
-        with zkdash(config, free_port(), store_url=store_url, module="bench.aged.launcher") as dash:
+        with zkdash(config, free_port(), store_url=store_url, module="bench.aged.launcher", checkout=checkout) as dash:
             wait_for(dash.answers, 300, "the first page")
             wait_for(lambda: dash.count("CONNECTED") >= clusters, 120, "all connected", 0.1)
             yield dash

@@ -16,7 +16,9 @@ THIRD_EDITION = 3
 """That of versions 1.4 to 1.6."""
 FOURTH_EDITION = 4
 """That of version 1.7."""
-CURRENT_EDITION = 5
+FIFTH_EDITION = 5
+"""That of version 1.8."""
+CURRENT_EDITION = 6
 """Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
@@ -45,6 +47,8 @@ class ReaderPolicy(NamedTuple):
     """Servers' states in *All events* and on an alert's page, all its previous occurrences, a server's six charts."""
     down_periods: bool = True
     """Periods with a server down in lanes and on the timeline, and the session's transitions in its rows."""
+    alert_rankings: bool = True
+    """The time range, counts and rankings of the alert history, and who acknowledged its resolved alerts."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
@@ -66,4 +70,5 @@ def choose_page_policy(edition: int, *, is_about_clients: bool) -> ReaderPolicy:
         public_notes=edition > SECOND_EDITION,
         server_context=edition > THIRD_EDITION,
         down_periods=edition > FOURTH_EDITION,
+        alert_rankings=edition > FIFTH_EDITION,
     )

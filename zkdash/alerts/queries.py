@@ -11,6 +11,7 @@ from typing import TypeVar
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, DeliveryState, Notification
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
+from zkdash.common.events import Cause, Severity
 from zkdash.common.priority import in_slices
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types
@@ -65,6 +66,18 @@ class NotificationRecords:
     mutes: dict[int, list[SilencedIncident]]
 
 
+@dataclass(frozen=True, slots=True)
+class AlikeIncidents:
+    """A `number` of incidents, and the `routes` that accepted a message about each.
+
+    The `model` stands for all of them. It has no texts, and a subject only if it's that of a znode rule.
+    """
+
+    model: Incident
+    routes: frozenset[str]
+    number: int
+
+
 _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
 
 
@@ -117,6 +130,22 @@ class AlertQueries:
         sharing = self._describe_sharing()
         return await self._store.read(incident_rows.count_opened_since, since, within, sharing, ZNODE_RULE)
 
+    async def count_alike(
+        self, since: int, until: int | None, *, within: Collection[str] | None, split_at: int
+    ) -> list[AlikeIncidents]:
+        """Count the incidents that were open in a period (UTC ms). No count spans `since` or `split_at`."""
+        rows = await self._store.read(
+            incident_rows.count_alike,
+            since=since,
+            until=until,
+            within=within,
+            sharing=self._describe_sharing(),
+            named_rule=ZNODE_RULE,
+            with_neighbours=self.names.log().list_with_neighbours(),
+            split_at=split_at,
+        )
+        return [_to_alike_incidents(row) async for row in in_slices(rows)]
+
     def _describe_sharing(self) -> incident_rows.Sharing:
         single_cluster_rules = [rule for rule in incident_types() if is_about_one_cluster(rule)]
         names = self.names
@@ -127,10 +156,6 @@ class AlertQueries:
     async def incident(self, incident_id: int) -> Incident | None:
         incidents = await self._read_incidents(incident_rows.find_by_ids, [incident_id])
         return incidents[0] if incidents else None
-
-    async def incident_names(self, within: Collection[str] | None = None) -> tuple[list[str], list[str]]:
-        """Return the clusters and rules that have had incidents, optionally limited to some clusters."""
-        return await self._store.read(incident_rows.find_cluster_and_rule_names, within)
 
     async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
@@ -237,6 +262,9 @@ class AlertQueries:
     async def silence(self, silence_id: int) -> Silence | None:
         return next(iter(await self._read_silences(silence_rows.find_by_id, silence_id)), None)
 
+    async def find_silences_by_ids(self, ids: Collection[int]) -> list[Silence]:
+        return await self._read_silences(silence_rows.find_by_ids, ids)
+
     async def find_silences_not_over(self, at: int) -> list[Silence]:
         """Return the silences that nobody has ended, and that haven't expired at a time (UTC ms), newest first."""
         return await self._read_silences(silence_rows.find_not_ended, at)
@@ -257,6 +285,24 @@ class AlertQueries:
     async def _read_silences(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Silence]:
         rows = await self._live_store.read_with_history(schema.silences, query, *arguments)
         return [Silence.from_row(row) async for row in in_slices(sorted(rows, key=itemgetter("id"), reverse=True))]
+
+
+def _to_alike_incidents(row: Row) -> AlikeIncidents:
+    model = Incident(
+        id=row["id"],
+        cluster=row["cluster"],
+        rule=row["rule"],
+        subject=row["subject"],
+        severity=Severity(row["severity"]),
+        cause=Cause.FIRING,
+        reason="",
+        opened_at=row["opened_at"],
+        opened_event_id=0,
+        last_seen_at=row["opened_at"],
+        resolved_at=row["resolved_at"],
+        all_paths=row["all_paths"],
+    )
+    return AlikeIncidents(model, frozenset(row["routes"].splitlines()), row["number"])
 
 
 def _group_mutes(incident_ids: Iterable[int], rows: Iterable[Row], now: int) -> dict[int, list[SilencedIncident]]:

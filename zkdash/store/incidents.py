@@ -17,8 +17,8 @@ from sqlalchemy import (
     case,
     delete,
     func,
+    or_,
     select,
-    true,
     tuple_,
     union_all,
     update,
@@ -41,7 +41,6 @@ from zkdash.store.queries import (
     fetch,
     fetch_one,
     is_among,
-    select_distinct,
     update_rows,
 )
 from zkdash.store.rows import Row
@@ -265,12 +264,13 @@ class IncidentFilter:
     """Which incidents to return; empty matches all.
 
     They were open at some time between `since` and `until` (UTC ms). `before` is an id. `within` limits the clusters,
-    unless it's None.
+    unless it's None. `named_rules` are further rules, each with the first word of the subject.
     """
 
     clusters: tuple[str, ...] = ()
     within: Collection[str] | None = None
     rules: tuple[str, ...] = ()
+    named_rules: tuple[tuple[str, str], ...] = ()
     severities: tuple[str, ...] = ()
     is_open: bool | None = None
     since: int | None = None
@@ -321,6 +321,56 @@ async def count_opened_since(
     return counts
 
 
+async def count_alike(
+    connection: Connection,
+    *,
+    since: int,
+    until: int | None,
+    within: Collection[str] | None,
+    sharing: Sharing,
+    named_rule: str,
+    with_neighbours: Collection[str],
+    split_at: int,
+) -> list[Row]:
+    """Count the incidents that were open in a period (UTC ms), in groups that differ in little but their times.
+
+    Each row has their `number`, their earliest times, and the `routes` that accepted a message, one in each line.
+    No group has incidents from both before and after `since`, or `split_at`. Those of clusters `with_neighbours` stay
+    apart, because their times decide which clusters they affect.
+    """
+    accepting_routes = (
+        select(func.aggregate_strings(deliveries.c.route, "\n"))
+        .select_from(delivery_incidents.join(deliveries, deliveries.c.id == delivery_incidents.c.delivery_id))
+        .where(delivery_incidents.c.incident_id == incidents.c.id, deliveries.c.sent_at.is_not(None))
+        .scalar_subquery()
+    )
+    keys = [
+        *incidents.c["cluster", "rule", "severity", "all_paths"],
+        case((incidents.c.rule == named_rule, incidents.c.subject), else_="").label("subject"),
+        func.coalesce(accepting_routes, "").label("routes"),
+        IS_OPEN.label("is_open"),
+        (incidents.c.opened_at < since).label("is_earlier"),
+        (incidents.c.opened_at < split_at).label("is_old"),
+        case((incidents.c.cluster.in_(with_neighbours), incidents.c.id), else_=0).label("id"),
+    ]
+    matching = select(*keys, incidents.c.opened_at, incidents.c.resolved_at)
+    matching = matching.where(incidents.c.id.in_(select_incident_ids_since(since)))
+    if until is not None:
+        matching = matching.where(incidents.c.opened_at < until)
+    if within is not None:
+        matching = matching.where(sharing.affects_any(within))
+
+    rows = matching.subquery()
+    groups = [rows.c[key.name] for key in keys]
+    times = [func.min(rows.c[name]).label(name) for name in ("opened_at", "resolved_at")]
+    return await fetch(connection, select(*groups, *times, func.count().label("number")).group_by(*groups))
+
+
+def _has_name(name: str) -> ColumnElement[bool]:
+    """In SQLite, LIKE would ignore case."""
+    return func.substr(incidents.c.subject + " ", 1, len(name) + 1) == f"{name} "
+
+
 async def find_page(
     connection: Connection,
     filters: IncidentFilter,
@@ -331,8 +381,9 @@ async def find_page(
 ) -> list[Row]:
     """Return the incidents that match the filter, newest first. With `open_first`, open ones come first."""
     query = select(incidents)
-    if filters.rules:
-        query = query.where(incidents.c.rule.in_(filters.rules))
+    if filters.rules or filters.named_rules:
+        named = [(incidents.c.rule == rule) & _has_name(name) for rule, name in filters.named_rules]
+        query = query.where(or_(incidents.c.rule.in_(filters.rules), *named))
     if filters.severities:
         query = query.where(incidents.c.severity.in_([str(severity) for severity in filters.severities]))
     if filters.is_open is not None:
@@ -384,16 +435,6 @@ async def find_opened_by(connection: Connection, event_ids: Collection[int]) -> 
     """Return the incidents that any of these events opened."""
     query = select(incidents).where(incidents.c.opened_event_id.in_(event_ids)).order_by(incidents.c.id)
     return await fetch(connection, query)
-
-
-async def find_cluster_and_rule_names(
-    connection: Connection, within: Collection[str] | None
-) -> tuple[list[str], list[str]]:
-    """Return the names of all clusters and rules with incidents, optionally only for some clusters."""
-    is_within = true() if within is None else incidents.c.cluster.in_(within)
-    clusters = await connection.scalars(select_distinct(incidents.c.cluster))
-    rules = await connection.scalars(select(incidents.c.rule).where(is_within).distinct())
-    return sorted(cluster for cluster in clusters if within is None or cluster in within), sorted(rules)
 
 
 # Changing incidents

@@ -48,7 +48,11 @@ async def find_all(connection: Connection) -> list[Row]:
 
 
 async def find_by_id(connection: Connection, silence_id: int) -> list[Row]:
-    return await fetch(connection, select(silences).where(silences.c.id == silence_id))
+    return await find_by_ids(connection, [silence_id])
+
+
+async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:
+    return await fetch(connection, select(silences).where(silences.c.id.in_(ids)))
 
 
 async def find_not_ended(connection: Connection, at: int) -> list[Row]:

@@ -16,7 +16,7 @@ from zkdash.alerts.causes import IncidentGroup
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem
-from zkdash.features.alerts import incident_lists
+from zkdash.features.alerts import history, incident_lists
 from zkdash.store.incidents import IncidentFilter
 
 
@@ -46,7 +46,11 @@ async def wait_for_alert(site: Site, rule: str, *, is_open: bool) -> None:
 
 
 async def read_titles(site: Site, path: str) -> list[str]:
-    titles = re.findall(r'<strong>([^<]+)</strong> <span class="incident__where">([^<]+)<', await site.text(path))
+    page = await site.text(path)
+    if path == "/alerts/history":
+        lines = re.findall(r'class="history__cluster">([^<]+)<.*?<strong>([^<]+)<', page, re.DOTALL)
+        return [f"{clusters}: {rule.lower()}" for clusters, rule in lines]
+    titles = re.findall(r'<strong>([^<]+)</strong> <span class="incident__where">([^<]+)<', page)
     return [f"{clusters}: {rule.lower()}" for rule, clusters in titles]
 
 
@@ -89,7 +93,7 @@ async def test_loss_in_a_pause_of_zkdash_is_not_filed_under_an_earlier_outage(si
 
 
 async def test_page_does_not_end_within_an_outage(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(incident_lists, "MAX_LISTED", 1)
+    monkeypatch.setattr(history, "MAX_LISTED", 1)
     await record_outage_with_restart(site, now_ms())
 
     assert await read_titles(site, "/alerts/history") == ["a: no quorum or down"]
@@ -121,7 +125,7 @@ def test_critical_alert_says_if_it_was_only_sent_as_a_warning(sent_severities: l
     unsent = SimpleNamespace(severity="warning", told_at=None)
     group = IncidentGroup((SimpleNamespace(id=1, severity=Severity.CRITICAL), SimpleNamespace(id=2)))
 
-    assert incident_lists._was_sent_as_warning(group, {1: [unsent], 2: notifications}) is expected
+    assert incident_lists.was_sent_as_warning(group, {1: [unsent], 2: notifications}) is expected
 
 
 async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) -> None:
@@ -135,7 +139,7 @@ async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) 
 
     assert 'id="badge">1<' in page
     assert "1 critical problem is unacknowledged" in Page(page).text
-    assert "3 alerts grouped into 1 problem" in Page(page).text
+    assert "3 alerts, 1 cause" in Page(page).text
 
 
 async def test_problem_is_headed_by_the_missing_leader_that_caused_the_loss(site: Site) -> None:

@@ -128,7 +128,9 @@ async def post(site: Site, path: str, data: str = "", **headers: str) -> tuple[i
 async def test_open_incident_shows_cause_cluster_and_notifications(shared_site: Site) -> None:
     fired_incident = await opened(shared_site, "zk2:2181")
 
-    for page in ("/alerts", "/alerts/history", f"/alerts/incidents/{fired_incident.id}"):
+    history = Page(await shared_site.text("/alerts/history")).line
+    assert re.search(r"a Server down zk2:2181 .* Active for [-:\d ]+ UTC ops ", history)
+    for page in ("/alerts", f"/alerts/incidents/{fired_incident.id}"):
         text = await shared_site.text(page)
         assert ("a: zk2:2181 is down" if "/incidents/" in page else "Server down a") in Page(text).line
         assert "zk2:2181 does not answer." in text
@@ -657,7 +659,7 @@ async def test_preview_names_the_allowed_values(shared_site: Site) -> None:
 
 
 async def test_history_is_filtered_and_paged_by_the_url(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.features.alerts.incident_lists.MAX_LISTED", 2)
+    monkeypatch.setattr("zkdash.features.alerts.history.MAX_LISTED", 2)
     for number in range(3):
         await incident(site, "a", f"zk{number}:1")
     await incident(site, "b", "zk9:1")
@@ -719,7 +721,7 @@ async def test_incidents_are_marked_in_the_timeline(shared_site: Site) -> None:
 async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     one = await incident(site, "a")
-    assert 'class="incident__where">a, b<' in await site.text("/alerts/history?cluster=b")
+    assert 'class="history__cluster">a, b<' in await site.text("/alerts/history?cluster=b")
     heading = (await site.text(f"/alerts/incidents/{one.id}")).partition("<h1>")[2].partition("</h1>")[0]
     assert Page(heading).attribute("href") == ["/clusters/a", "/clusters/b"]
 

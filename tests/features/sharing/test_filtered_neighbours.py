@@ -37,7 +37,7 @@ async def site(tmp_path):
 
 def list_alerting_clusters(html):
     """The page's title and filter come before the first alert, and may name clusters too."""
-    alerts = Page(html).text.partition("Unreachable")[2]
+    alerts = Page(html).text.partition("Severity")[2]
     return [name for name in CLUSTERS if name in alerts]
 
 

@@ -125,7 +125,7 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
             site.platform.access.person = someone(Role.VIEWER, "acme")
             for url in (*urls, "/clusters/"):
                 html = await site.text(f"{url}acme")
-                assert "Notified ops" in " ".join(Page(html).text.split()), url
+                assert ("UTC ops " if "/history" in url else "Notified ops") in Page(html).line, url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
 

@@ -1,8 +1,7 @@
-"""The lists of open and of past incidents: GET /alerts, /alerts/history."""
+"""The list of active problems, GET /alerts, and the rows that other lists of problems use, too."""
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,12 +21,11 @@ from zkdash.common.filter_text import quote_words
 from zkdash.common.priority import in_slices
 from zkdash.common.words import listed
 from zkdash.config.rules import ZNODE_RULE
-from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
+from zkdash.features.alerts.outage_groups import group_by_outage, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_failing_receivers
 from zkdash.features.alerts.tabs import Tabs, has_failing_receiver, read_tabs
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.wording import name_problem
-from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.labels import describe_what_is_common, keep_named_clusters
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
@@ -53,20 +51,12 @@ from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
 from zkdash.web.core.words import format_alert_name, format_rule_name, name_incident
 
 MAX_LISTED = 100
 """The maximum number of incidents or deliveries on a page of a list."""
 _MAX_NAMED_CLUSTERS = 3
-
-
-class IncidentState(enum.StrEnum):
-    """The history's filter by state, as written in the URL."""
-
-    OPEN = "open"
-    OVER = "over"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -254,51 +244,7 @@ def _recall_overview(visible: Visible, required: PageFilter) -> _Overview:
     groups = group_open_alerts(incidents, visible)
     tabs = Tabs(has_failing_receiver(visible), problem_count=len(groups))
     active = _keep_matching_active(visible, groups, required)
-    return _Overview(tabs, [_build_row(visible, group, None) for group in active])
-
-
-async def show_history(request: web.Request) -> web.Response:
-    """GET /alerts/history?cluster=&rule=&severity=&state=&before="""
-    query = Query(request, ("cluster", "rule", "severity", "state", "before"))
-    state = query.choice("state", IncidentState)
-    filters = IncidentFilter(
-        clusters=tuple(dict.fromkeys(query.texts("cluster"))),
-        rules=tuple(dict.fromkeys(query.texts("rule"))),
-        severities=tuple(query.choices("severity", Severity)),
-        is_open=None if state is None else state is IncidentState.OPEN,
-        before=query.integer("before"),
-    )
-
-    visible = visible_to(request)
-    incidents, has_more = await read_page_of_alerts(visible, filters, MAX_LISTED)
-    clusters, rules = await visible.alerts.list_clusters_and_rules()
-
-    parameters = {
-        "cluster": list(filters.clusters),
-        "rule": list(filters.rules),
-        "severity": [str(severity) for severity in filters.severities],
-        "state": None if state is None else str(state),
-    }
-    older_url = ""
-    if has_more:
-        older_url = with_query(url_for("/alerts/history"), {**parameters, "before": incidents[-1].id})
-    newest_url = "" if filters.before is None else with_query(url_for("/alerts/history"), parameters)
-
-    problems = await read_rows_by_cause(visible, incidents)
-    return render(
-        request,
-        "alerts/history.html",
-        tabs=await read_tabs(visible),
-        incidents=problems,
-        rows=await render_rows(visible, problems),
-        filters=parameters,
-        filtered=any(parameters.values()),
-        clusters=sorted({*clusters, *filters.clusters}),
-        rules=sorted({*rules, *filters.rules}),
-        severities={severity.value: severity.capitalize() for severity in Severity},
-        older=older_url,
-        newest=newest_url,
-    )
+    return _Overview(tabs, [build_row(visible, group) for group in active])
 
 
 async def render_rows(visible: Visible, rows: Sequence[IncidentRow], wanted: str = "") -> Markup:
@@ -338,7 +284,7 @@ def _matches(visible: Visible, group: IncidentGroup, required: PageFilter) -> bo
     """Return whether a problem affects a selected cluster, and has all words."""
     if required.is_empty:
         return True
-    row = _build_row(visible, group, None)
+    row = build_row(visible, group)
     text = " ".join(_list_search_texts(visible, row)).lower()
     return required.selects_any(row.clusters) and all(word in text for word in required.words)
 
@@ -361,10 +307,10 @@ async def _read_rows(visible: Visible, groups: Sequence[IncidentGroup]) -> list[
         mutes=await alerts.mutes([each.id for group in groups for each in group.incidents if each.is_open], now),
         silences=[silence for silence in await alerts.find_silences_not_over(now) if silence.is_active(now)],
     )
-    return [_build_row(visible, group, data) async for group in in_slices(groups)]
+    return [build_row(visible, group, data) async for group in in_slices(groups)]
 
 
-def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData | None) -> IncidentRow:
+def build_row(visible: Visible, group: IncidentGroup, data: _NotificationData | None = None) -> IncidentRow:
     alerts = visible.alerts
     first = group.first
     clusters = list(dict.fromkeys(name for each in group.incidents for name in alerts.list_affected_clusters(each)))
@@ -394,11 +340,11 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         has_common_reason=_has_common_reason(group),
         lost_at_once_text=lost_at_once_text,
         server_names=name_servers_of_alerts(visible.unfiltered, group.incidents),
-        was_sent_as_warning=data is not None and _was_sent_as_warning(group, data.notifications),
+        was_sent_as_warning=data is not None and was_sent_as_warning(group, data.notifications),
     )
 
 
-def _was_sent_as_warning(group: IncidentGroup, notifications: Mapping[int, list[Notification]]) -> bool:
+def was_sent_as_warning(group: IncidentGroup, notifications: Mapping[int, list[Notification]]) -> bool:
     """An alert keeps its highest severity, but a message has that of its time."""
     sent_severities = set()
     for alert in group.incidents:

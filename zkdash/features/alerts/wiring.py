@@ -11,6 +11,7 @@ from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.alerts import (
     api,
     deliveries,
+    history,
     incident_lists,
     incidents,
     maintenance,
@@ -42,7 +43,7 @@ def setup(app: App) -> None:
     site.provide(UNSAVED_TESTS, UnsavedTests())
 
     site.add_page("/alerts", incident_lists.show_overview, live=_LIVE_UPDATES, share_link=ShareMode.LIVE_PAGE)
-    site.add_page("/alerts/history", incident_lists.show_history, share_link=ShareMode.LIVE_PAGE)
+    site.add_page("/alerts/history", history.show_history, share_link=ShareMode.LIVE_PAGE)
     site.add_page(
         "/alerts/incidents/{id}", incidents.show_incident, live=OUTAGE_UPDATES, share_link=ShareMode.LIVE_PAGE
     )

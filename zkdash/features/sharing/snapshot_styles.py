@@ -32,6 +32,7 @@ SHARED_STYLESHEETS = (
             "changes",
             "clients",
             "compare",
+            "history",
             "hits",
             "losses",
             "outage",

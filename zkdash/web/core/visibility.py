@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 from aiohttp import web
@@ -14,7 +15,7 @@ from zkdash.alerts.causes import IncidentGroup, get_group_key
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload, list_tagged_clusters
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.queries import DeliveryProgress, NotificationRecords, SilencedIncident
+from zkdash.alerts.queries import AlikeIncidents, DeliveryProgress, NotificationRecords, SilencedIncident
 from zkdash.alerts.silences import Silence
 from zkdash.common.clock import now_ms
 from zkdash.common.moments import is_moment, is_moment_without_cluster
@@ -444,9 +445,18 @@ class VisibleAlerts:
         """Like `AlertQueries.count_fired`. The names of znode rules aren't for everybody."""
         return await self._alerts.count_fired(since, self.within)
 
-    async def list_clusters_and_rules(self) -> tuple[list[str], list[str]]:
-        """Return the clusters and rules that have had incidents."""
-        return await self._alerts.incident_names(self.within)
+    async def count_alike(self, since: int, until: int | None, *, split_at: int) -> list[AlikeIncidents]:
+        """Like `AlertQueries.count_alike`, with only the routes and subjects that the user can see."""
+        counts = await self._alerts.count_alike(since, until, within=self.within, split_at=split_at)
+        if self._sees_everything and self.reader.policy.receivers:
+            return counts
+
+        visible_counts = []
+        async for each in in_slices(counts):
+            if model := self.to_visible_incident(each.model):
+                routes = frozenset(route for route in each.routes if self.reader.sees_route(route, [model]))
+                visible_counts.append(AlikeIncidents(model, routes, each.number))
+        return visible_counts
 
     async def notifications(self, incident_ids: Collection[int]) -> dict[int, list[Notification]]:
         """Return the notifications of visible incidents, by incident. Check `Reader.sees_route` for each."""
@@ -477,10 +487,12 @@ class VisibleAlerts:
     async def _keep_visible_mutes(
         self, mutes_by_incident: dict[int, list[SilencedIncident]]
     ) -> dict[int, list[SilencedIncident]]:
-        if not any(mutes_by_incident.values()):
+        silence_ids = {mute.silence_id for mute in chain.from_iterable(mutes_by_incident.values())}
+        if not silence_ids:
             return mutes_by_incident
 
-        reason_by_visible_silence = {silence.id: silence.reason for silence in await self.silences()}
+        silences = await self._keep_visible_silences(await self._alerts.find_silences_by_ids(silence_ids))
+        reason_by_visible_silence = {silence.id: silence.reason for silence in silences}
         visible_by_incident = {}
         for incident_id, mutes in mutes_by_incident.items():
             visible_mutes = [mute for mute in mutes if mute.silence_id in reason_by_visible_silence]

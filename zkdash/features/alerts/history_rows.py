@@ -1,0 +1,135 @@
+"""The lines of the alert history: each problem, who was notified, and who acknowledged it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from zkdash.alerts.causes import IncidentGroup
+from zkdash.alerts.deliveries import Notification, NotificationState
+from zkdash.alerts.incidents import Incident
+from zkdash.alerts.muting import MAINTENANCE, SILENCED
+from zkdash.alerts.queries import DeliveryProgress, SilencedIncident, group_by_incident
+from zkdash.common.priority import in_slices
+from zkdash.features.alerts.incident_lists import IncidentRow, build_row, was_sent_as_warning
+from zkdash.features.alerts.outage_groups import group_by_outage
+from zkdash.web.components.notified import NotificationLine, describe_notification
+from zkdash.web.core.reader import Reader
+from zkdash.web.core.visibility import Visible, VisibleAlerts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notified:
+    """What became of the messages about a problem, as far as the reader may know."""
+
+    receivers: Sequence[str] = ()
+    """Those that accepted one."""
+    undelivered: Sequence[NotificationLine] = ()
+    was_sent_as_warning: bool = False
+    mute: SilencedIncident | None = None
+    is_waiting: bool = False
+    is_unknown: bool = False
+    """Whether there may have been deliveries that are no longer kept."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HistoryRow:
+    """`finding` is the problem's head without its advice."""
+
+    problem: IncidentRow
+    finding: Incident
+    notified: Notified
+    acknowledged: Incident | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Records:
+    """By incident id, and `progress` also by route. The `receivers` have accepted a message."""
+
+    notifications: Mapping[int, list[Notification]] = field(default_factory=dict)
+    progress: Mapping[tuple[int, str], DeliveryProgress] = field(default_factory=dict)
+    receivers: Mapping[int, list[str]] = field(default_factory=dict)
+    mutes: Mapping[int, list[SilencedIncident]] = field(default_factory=dict)
+
+
+async def read_history_rows(
+    visible: Visible, alerts: Sequence[Incident], *, now: int, deliveries_since: int
+) -> list[HistoryRow]:
+    """Return a row for each problem, by its start, newest first. Raises StoreUnavailable."""
+    groups = await group_by_outage(visible, alerts)
+    groups.sort(key=lambda group: group.first.began_at, reverse=True)
+
+    records = _Records()
+    if alerts and visible.policy.receivers:
+        records = await _read_records(visible.alerts, [alert.id for alert in alerts], now)
+
+    rows = []
+    async for group in in_slices(groups):
+        problem = build_row(visible, group)
+        finding, _advice = problem.head.split_reason()
+        rows.append(
+            HistoryRow(
+                problem=problem,
+                finding=replace(problem.head, reason=finding),
+                notified=_summarize_messages(group, records, visible.reader, deliveries_since),
+                acknowledged=_find_acknowledged(group)
+                if visible.policy.alert_rankings or group.first.is_open
+                else None,
+            )
+        )
+    return rows
+
+
+async def _read_records(alerts: VisibleAlerts, ids: Sequence[int], now: int) -> _Records:
+    notifications = await alerts.notifications(ids)
+    progress = await alerts.read_delivery_progress(ids)
+    receivers = defaultdict(list)
+    for (alert_id, route), each in progress.items():
+        if each.first_sent_at is not None:
+            receivers[alert_id].append(route)
+    return _Records(
+        notifications=notifications, progress=progress, receivers=receivers, mutes=await alerts.mutes(ids, now)
+    )
+
+
+def _find_acknowledged(group: IncidentGroup) -> Incident | None:
+    acknowledged = [alert for alert in group.incidents if alert.is_acknowledged]
+    return min(acknowledged, key=lambda alert: alert.acknowledged_at or 0, default=None)
+
+
+def _summarize_messages(group: IncidentGroup, records: _Records, reader: Reader, deliveries_since: int) -> Notified:
+    receivers = set()
+    notifications = []
+    mutes: list[SilencedIncident] = []
+    for alert in group.incidents:
+        receivers |= {route for route in records.receivers.get(alert.id, ()) if reader.sees_route(route, [alert])}
+        own_notifications = records.notifications.get(alert.id, ())
+        notifications += [each for each in own_notifications if reader.sees_route(each.route, [alert])]
+        mutes += records.mutes.get(alert.id, ())
+
+    line_by_route: dict[str, NotificationLine] = {}
+    is_unknown = group.first.opened_at < deliveries_since
+    for notification in notifications:
+        progress = records.progress.get((notification.incident_id, notification.route))
+        if progress is None:
+            is_unknown |= bool(notification.group_id)  # deliveries were kept for a shorter time then
+        elif notification.route not in receivers:
+            line = describe_notification(notification, progress, is_open=group.first.is_open)
+            line_by_route.setdefault(notification.route, line)
+
+    accepted = [notification for notification in notifications if notification.route in receivers]
+    return Notified(
+        receivers=sorted(receivers),
+        undelivered=list(line_by_route.values()),
+        was_sent_as_warning=was_sent_as_warning(
+            group, group_by_incident((each.id for each in group.incidents), accepted)
+        ),
+        mute=next(iter(mutes), None),
+        is_waiting=group.first.is_open and any(map(_is_waiting, notifications)),
+        is_unknown=is_unknown,
+    )
+
+
+def _is_waiting(notification: Notification) -> bool:
+    return notification.state is NotificationState.WAITING and notification.muted not in (SILENCED, MAINTENANCE)

@@ -66,6 +66,7 @@ RATIOS = (
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
     Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
     Ratio("outage_page", "CPU", "zkdash", "summary", goal=2),
+    Ratio("history_page", "CPU", "zkdash", "77b7a0d8", goal=1.5),
     Ratio("search", "end", "zkdash", "kazoo"),
     Ratio("bulk_reads", "server's CPU", "zkdash, search by data", "kazoo, all data"),
     Ratio("snapshots", "CPU", "zkdash", "SnapshotRecursiveSummary", goal=0.8),

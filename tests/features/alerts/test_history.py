@@ -223,6 +223,17 @@ async def test_line_says_who_accepted_a_message_and_who_acknowledged(site):
     assert [text.partition(" after ")[0] for text in read_column(html, "acknowledged")] == ["", "Ada", "", ""]
 
 
+async def test_filtered_line_names_the_receiver_of_a_related_alert(site):
+    await add_past(site, "a", "quorum-at-risk", 1)
+    await add_past(site, "a", "quorum-at-risk", 0)
+    await fire(site, "a", "server-down")
+    await wait_for_notified(site, "rule=server-down", "ops")
+
+    html = await site.text(f"{HISTORY}?rule=quorum-at-risk")
+
+    assert read_column(html, "notified") == ["ops via a related alert", "Nobody"]
+
+
 async def test_line_names_the_silence_that_muted_it(site):
     draft = SilenceDraft(Matchers(clusters=("a",)), "disk swap", "Ada", ends_at=now_ms() + HOUR_MS)
     await site.platform.alerts.actions.add_silence(draft)

@@ -52,7 +52,10 @@ async def show_history(request: web.Request) -> web.Response:
         wanted = replace(wanted, period=TimelineQuery(CUSTOM_RANGE, start=0))
 
     alerts, has_more = await _read_page(visible, wanted, now)
-    rows = await read_history_rows(visible, alerts, now=now, deliveries_since=deliveries_since)
+    lacks_related = bool(wanted.rules or wanted.severities or wanted.state)
+    rows = await read_history_rows(
+        visible, alerts, lacks_related=lacks_related, now=now, deliveries_since=deliveries_since
+    )
     render_row = partial(
         fragment,
         "alerts/_history_row.html",

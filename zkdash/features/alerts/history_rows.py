@@ -12,11 +12,15 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.muting import MAINTENANCE, SILENCED
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident, group_by_incident
 from zkdash.common.priority import in_slices
+from zkdash.common.spans import MINUTE_MS
 from zkdash.features.alerts.incident_lists import IncidentRow, build_row, was_sent_as_warning
 from zkdash.features.alerts.outage_groups import group_by_outage
+from zkdash.store.periods import ClusterPeriod
 from zkdash.web.components.notified import NotificationLine, describe_notification
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.visibility import Visible, VisibleAlerts
+
+_RELATED_WITHIN_MS = 5 * MINUTE_MS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +29,8 @@ class Notified:
 
     receivers: Sequence[str] = ()
     """Those that accepted one."""
+    is_via_related: bool = False
+    """Whether they only got an alert with the same cause that isn't listed."""
     undelivered: Sequence[NotificationLine] = ()
     was_sent_as_warning: bool = False
     mute: SilencedIncident | None = None
@@ -54,31 +60,57 @@ class _Records:
 
 
 async def read_history_rows(
-    visible: Visible, alerts: Sequence[Incident], *, now: int, deliveries_since: int
+    visible: Visible, alerts: Sequence[Incident], *, lacks_related: bool, now: int, deliveries_since: int
 ) -> list[HistoryRow]:
-    """Return a row for each problem, by its start, newest first. Raises StoreUnavailable."""
+    """Return a row for each problem, by its start, newest first. Raises StoreUnavailable.
+
+    If the list `lacks_related` alerts, because a filter leaves them out, a receiver may have got one of those.
+    """
     groups = await group_by_outage(visible, alerts)
     groups.sort(key=lambda group: group.first.began_at, reverse=True)
 
     records = _Records()
+    whole_by_alert_id: Mapping[int, IncidentGroup] = {}
     if alerts and visible.policy.receivers:
-        records = await _read_records(visible.alerts, [alert.id for alert in alerts], now)
+        if lacks_related:
+            whole_by_alert_id = await _find_whole_problems(visible, alerts)
+        records = await _read_records(visible.alerts, list(whole_by_alert_id) or [alert.id for alert in alerts], now)
 
     rows = []
     async for group in in_slices(groups):
+        notified = _summarize_messages(group, records, visible.reader, deliveries_since)
+        if not notified.receivers and (whole := whole_by_alert_id.get(group.first.id)):
+            notified = replace(notified, receivers=_list_receivers(whole, records, visible.reader), is_via_related=True)
+
         problem = build_row(visible, group)
         finding, _advice = problem.head.split_reason()
+        shows_acknowledgement = visible.policy.alert_rankings or group.first.is_open
         rows.append(
             HistoryRow(
                 problem=problem,
                 finding=replace(problem.head, reason=finding),
-                notified=_summarize_messages(group, records, visible.reader, deliveries_since),
-                acknowledged=_find_acknowledged(group)
-                if visible.policy.alert_rankings or group.first.is_open
-                else None,
+                notified=notified,
+                acknowledged=_find_acknowledged(group) if shows_acknowledgement else None,
             )
         )
     return rows
+
+
+async def _find_whole_problems(visible: Visible, alerts: Sequence[Incident]) -> dict[int, IncidentGroup]:
+    """Group alerts with all that were open when they fired or soon after. Returns the groups by alert id."""
+    periods = []
+    for alert in alerts:
+        # An alert about servers is stored with the first of their clusters.
+        for cluster in {alert.cluster, *visible.alerts.names_of_clusters.list_paths(alert)[:1]}:
+            periods.append(ClusterPeriod(cluster, alert.opened_at, alert.opened_at + _RELATED_WITHIN_MS))
+
+    alert_by_id = {alert.id: alert for alert in (*await visible.alerts.find_incidents_during(periods), *alerts)}
+    listed_ids = {alert.id for alert in alerts}
+    group_by_id = {}
+    for group in await group_by_outage(visible, list(alert_by_id.values())):
+        if any(alert.id in listed_ids for alert in group.incidents):
+            group_by_id |= {alert.id: group for alert in group.incidents}
+    return group_by_id
 
 
 async def _read_records(alerts: VisibleAlerts, ids: Sequence[int], now: int) -> _Records:
@@ -98,12 +130,18 @@ def _find_acknowledged(group: IncidentGroup) -> Incident | None:
     return min(acknowledged, key=lambda alert: alert.acknowledged_at or 0, default=None)
 
 
-def _summarize_messages(group: IncidentGroup, records: _Records, reader: Reader, deliveries_since: int) -> Notified:
+def _list_receivers(group: IncidentGroup, records: _Records, reader: Reader) -> list[str]:
     receivers = set()
+    for alert in group.incidents:
+        receivers |= {route for route in records.receivers.get(alert.id, ()) if reader.sees_route(route, [alert])}
+    return sorted(receivers)
+
+
+def _summarize_messages(group: IncidentGroup, records: _Records, reader: Reader, deliveries_since: int) -> Notified:
+    receivers = _list_receivers(group, records, reader)
     notifications = []
     mutes: list[SilencedIncident] = []
     for alert in group.incidents:
-        receivers |= {route for route in records.receivers.get(alert.id, ()) if reader.sees_route(route, [alert])}
         own_notifications = records.notifications.get(alert.id, ())
         notifications += [each for each in own_notifications if reader.sees_route(each.route, [alert])]
         mutes += records.mutes.get(alert.id, ())
@@ -120,7 +158,7 @@ def _summarize_messages(group: IncidentGroup, records: _Records, reader: Reader,
 
     accepted = [notification for notification in notifications if notification.route in receivers]
     return Notified(
-        receivers=sorted(receivers),
+        receivers=receivers,
         undelivered=list(line_by_route.values()),
         was_sent_as_warning=was_sent_as_warning(
             group, group_by_incident((each.id for each in group.incidents), accepted)

@@ -33,7 +33,7 @@ from zkdash.status.uptime import UptimeHistory
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
-from zkdash.store.periods import FOREVER
+from zkdash.store.periods import FOREVER, ClusterPeriod
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
@@ -436,6 +436,10 @@ class VisibleAlerts:
     async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
         return self._keep_visible_incidents(await self._alerts.find_incidents_of_event(event_id))
+
+    async def find_incidents_during(self, periods: Sequence[ClusterPeriod]) -> list[Incident]:
+        """Return the incidents that were open in any of the periods."""
+        return self._keep_visible_incidents(await self._alerts.find_incidents_during((), periods))
 
     async def muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents whose notifications a silence suppressed, newest first."""

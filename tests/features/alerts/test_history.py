@@ -289,6 +289,7 @@ async def test_link_only_counts_what_its_filter_matches(site, kind):
     assert read_headline(html) == "1 alert"
     assert (read_ranking(html, "rules"), read_ranking(html, "clusters")) == (["High heap usage 1"], ["a 1"])
     assert "Notified" not in html
+    assert "1 alert Last 7 d" in Page(html).line
 
 
 @ONE_ENGINE

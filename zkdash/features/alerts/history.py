@@ -40,13 +40,14 @@ async def show_history(request: web.Request) -> web.Response:
     """GET /alerts/history?range=&from=&to=&cluster=&rule=&severity=&state=&sort=&before="""
     now = now_ms()
     visible = visible_to(request)
+    is_for_link = is_for_share_link(request)
     deliveries_since = now - visible.unfiltered.config.store.keep_deliveries_days * DAY_MS
     wanted, problems = parse_history_filter(request, now)
 
     counts = None
     if visible.policy.alert_rankings:
         counts = await read_counts(
-            visible.alerts, wanted, now=now, deliveries_since=deliveries_since, only_matching=is_for_share_link(request)
+            visible.alerts, wanted, now=now, deliveries_since=deliveries_since, only_matching=is_for_link
         )
     else:  # a link from before the page had a time range
         wanted = replace(wanted, period=TimelineQuery(CUSTOM_RANGE, start=0))
@@ -76,6 +77,7 @@ async def show_history(request: web.Request) -> web.Response:
         since=wanted.period.since(now),
         until=wanted.period.until(now),
         counts=counts,
+        is_for_link=is_for_link,
         lacks_recent=visible.events.lacks_recent,
         orders=list(Order),
         link_to_rule=partial(_link_to_rule, visible, may_change=may_change_rules(request)),

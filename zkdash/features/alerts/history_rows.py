@@ -106,7 +106,7 @@ async def _find_whole_problems(visible: Visible, alerts: Sequence[Incident]) -> 
 
     alert_by_id = {alert.id: alert for alert in (*await visible.alerts.find_incidents_during(periods), *alerts)}
     listed_ids = {alert.id for alert in alerts}
-    group_by_id = {}
+    group_by_id: dict[int, IncidentGroup] = {}
     for group in await group_by_outage(visible, list(alert_by_id.values())):
         if any(alert.id in listed_ids for alert in group.incidents):
             group_by_id |= {alert.id: group for alert in group.incidents}

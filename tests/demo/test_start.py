@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from kazoo.exceptions import ConnectionLoss
@@ -10,7 +11,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from tests.support.until import block_until
 from zkdash.common import StartError
-from zkdash.demo import output
+from zkdash.demo import first_page, output
 from zkdash.demo.mailbox import Mailbox
 from zkdash.demo.measuring import Measurement
 
@@ -46,3 +47,16 @@ def test_zkdash_gets_the_measurements_once_they_are_written(tmp_path: Path) -> N
     Mailbox(tmp_path).write_measurements(measurements)
 
     assert Mailbox(tmp_path).find_measurements() == measurements
+
+
+async def test_url_is_printed_although_a_figure_never_arrives(monkeypatch) -> None:
+    monkeypatch.setattr(first_page, "FIGURES_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(first_page.FirstPage, "_show_sample_history", AsyncMock())
+    site, mailbox = MagicMock(), MagicMock()
+    site.dashboard.clusters.get.return_value.is_connected.return_value = False
+    site.app[first_page.SHARING].links.make = AsyncMock(return_value=(None, "token"))
+
+    (complete,) = first_page.FirstPage(site, mailbox, {"orders": {}}).background()
+    await complete()
+
+    mailbox.mark_ready.assert_called_once_with("s/token")

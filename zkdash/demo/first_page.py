@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -30,6 +31,8 @@ TEAM_VIEW = NewShareLink(
     lasts_ms=30 * DAY_MS,
     team_scope=TeamScope(clusters=("orders", "payments", "inventory", "shipping"), paths=("/",)),
 )
+FIGURES_TIMEOUT_S = 120.0
+"""Well below the time after which the demo gives up on its zkdash."""
 _MAX_SAMPLE_OUTAGES = 100
 _RETRY_DELAY_S = 0.5
 
@@ -49,14 +52,18 @@ class FirstPage(SitePart):
         return (self._complete,)
 
     async def _complete(self) -> None:
-        await asyncio.gather(*map(self._read_applications, self._measurements), self._show_sample_history())
-        while not all(map(self._is_probed, self._measurements)):  # noqa: ASYNC110 - only during the start
-            await asyncio.sleep(POLL_INTERVAL_S)
-
-        await asyncio.gather(*map(self._show_latency, self._measurements))
+        await asyncio.gather(self._show_sample_history(), self._show_figures())
         self._show_measured_request_rates()
         _, token = await self._links.make(TEAM_VIEW, ANONYMOUS)
         await asyncio.to_thread(self._mailbox.mark_ready, f"s/{token}")
+
+    async def _show_figures(self) -> None:
+        with contextlib.suppress(TimeoutError):  # the pages work without them, and fill them in later
+            async with asyncio.timeout(FIGURES_TIMEOUT_S):
+                await asyncio.gather(*map(self._read_applications, self._measurements))
+                while not all(map(self._is_probed, self._measurements)):  # noqa: ASYNC110 - only during the start
+                    await asyncio.sleep(POLL_INTERVAL_S)
+                await asyncio.gather(*map(self._show_latency, self._measurements))
 
     async def _show_sample_history(self) -> None:
         await self._mark_sample_outages()

@@ -6,10 +6,10 @@ docs/reference/selectors.md has the same rules for people.
 
 from __future__ import annotations
 
+import fnmatch
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any
 
@@ -49,7 +49,7 @@ class Requirement:
         """Return whether a value is one of those that it names, whether or not it's negated."""
         if self.is_regex:
             return _compile_regex(self.values[0]).fullmatch(value) is not None
-        return any(fnmatchcase(value, pattern) for pattern in self.values)
+        return _compile_patterns(self.values).match(value) is not None
 
     def is_met_by(self, values: Sequence[str]) -> bool:
         """`values` is empty if the cluster lacks the tag. To a regular expression, as in Prometheus, that is ""."""
@@ -180,6 +180,11 @@ def _is_valid_regex(expression: str) -> bool:
     except re2.error:
         return False
     return True
+
+
+@lru_cache(maxsize=4096)
+def _compile_patterns(patterns: tuple[str, ...]) -> re.Pattern[str]:
+    return re.compile("|".join(map(fnmatch.translate, patterns)) or "(?!)")
 
 
 @lru_cache(maxsize=1024)

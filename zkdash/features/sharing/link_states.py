@@ -6,7 +6,7 @@ import asyncio
 import enum
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from aiohttp import web
 
@@ -38,6 +38,8 @@ class LinkStatus(enum.StrEnum):
 class LinkState:
     status: LinkStatus
     reason: str = ""
+    cluster_count: int = 0
+    """How many clusters a team view shows."""
 
     @property
     def is_open(self) -> bool:
@@ -48,7 +50,9 @@ class LinkState:
 async def find_link_states(request: web.Request, shares: Sequence[ShareLink]) -> list[LinkState]:
     states = []
     for share in shares:
-        states.append(await _find_state(request, share))
+        cluster_count = len(list_shown_clusters(request.app[ZKDASH], share))
+        state = await _find_state(request, share, cluster_count)
+        states.append(replace(state, cluster_count=cluster_count))
         await asyncio.sleep(0)
 
     to_render = [index for index, share in enumerate(shares) if states[index].is_open and _is_live_page(share)]
@@ -71,16 +75,16 @@ def _is_live_page(share: ShareLink) -> bool:
     return not share.fixed and not is_served_as_team_view(share)
 
 
-async def _find_state(request: web.Request, share: ShareLink) -> LinkState:
+async def _find_state(request: web.Request, share: ShareLink, cluster_count: int) -> LinkState:
     try:
         if is_served_as_team_view(share):
-            request.app[TEAM_VIEWS].require_permissions(share)
+            request.app[TEAM_VIEWS].require_operator_permissions(share)
         else:
             await request.app[SHARING].require_working_link(request, share)
     except NotShared as error:
         return _explain_refusal(share, str(error))
 
-    if share.team_scope is not None and not list_shown_clusters(request.app[ZKDASH], share):
+    if share.team_scope is not None and not cluster_count:
         reason = "No cluster matches" if share.is_declared else "No matching cluster may be shared"
         return LinkState(LinkStatus.EMPTY, reason)
     return LinkState(LinkStatus.EXPIRING if share.expires_soon(now_ms()) else LinkStatus.ACTIVE)

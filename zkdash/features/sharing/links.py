@@ -19,7 +19,6 @@ from zkdash.common.spans import MINUTE_MS, format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.entrance import audit_link
 from zkdash.features.sharing.link_states import LinkState, LinkStatus, find_link_states
-from zkdash.features.sharing.owners import list_shown_clusters
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING
 from zkdash.web.components.name_changes import NameChanges, read_cluster_to_confirm
@@ -48,7 +47,6 @@ class ListedLink:
     share: ShareLink
     kind: str
     state: LinkState
-    cluster_count: int
     is_own: bool
     can_change: bool
     extensions: list[str]
@@ -87,7 +85,6 @@ async def _to_row(request: web.Request, share: ShareLink, state: LinkState) -> L
         share=share if is_visible else replace(share, title=NO_PERMISSION, address="", team_scope=None),
         kind="Team view" if share.team_scope else "Snapshot" if share.fixed else "Live page",
         state=state,
-        cluster_count=len(list_shown_clusters(request.app[ZKDASH], share)),
         is_own=is_own,
         can_change=(is_own or person.is_admin) and share.revoked_at is None and not share.is_preview,
         extensions=_list_extensions(request, share),

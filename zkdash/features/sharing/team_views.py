@@ -107,11 +107,15 @@ class TeamViews(SitePart):
         """In a tuple, so that a token that was replaced differs from a database that can't be read."""
         return (await self._links.by_token(token),)
 
-    def require_permissions(self, share: ShareLink) -> Permissions:
-        """Return the permissions that a link's readers have now. Raises NotShared if it no longer works."""
+    def require_operator_permissions(self, share: ShareLink) -> Permissions:
+        """Return what a link may show of its owner's clusters. Raises NotShared if it no longer works."""
         if share.is_over(now_ms()):
             raise NotShared
-        operator_permissions = require_link_permissions(self._dashboard, share, Scope(share.clusters))
+        return require_link_permissions(self._dashboard, share, Scope(share.clusters))
+
+    def require_permissions(self, share: ShareLink) -> Permissions:
+        """Return the permissions that a link's readers have now. Raises NotShared if it no longer works."""
+        operator_permissions = self.require_operator_permissions(share)
 
         # The wall's filter narrows this for each rendering.
         scope = share.team_scope or TeamScope(share.clusters, () if share.clusters else ("*",), paths=("/",))
@@ -122,7 +126,7 @@ class TeamViews(SitePart):
     def list_shown_clusters(self, share: ShareLink) -> list[str]:
         """Return the clusters that a team view's readers see now; none if its link doesn't work."""
         try:
-            self.require_permissions(share)
+            self.require_operator_permissions(share)
         except NotShared:
             return []
         return list_shown_clusters(self._dashboard, share)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import product
 
@@ -41,9 +41,7 @@ class PageAddress:
     query: Mapping[str, list[str]]
     parameters_without_names: Collection[str] = ()
 
-    def is_visible_to(
-        self, permissions: Permissions, clusters: Collection[str], *, typed_by_them: bool = False
-    ) -> bool:
+    def is_visible_to(self, permissions: Permissions, clusters: Iterable[str], *, typed_by_them: bool = False) -> bool:
         """Return whether the user may see everything that the URL names. `clusters` are those that they can see.
 
         Free text, such as a search, may mention anything in the named clusters and below the named znodes. Unless the
@@ -130,7 +128,7 @@ async def is_page_visible(
     request: web.Request, address: str, permissions: Permissions, *, typed_by_them: bool = False
 ) -> bool:
     """Return whether a user with these permissions can see everything that a page's URL names."""
-    clusters = tuple(filter(permissions.sees_cluster, visible_to(request).clusters.names()))
+    clusters = filter(permissions.sees_cluster, visible_to(request).clusters.names())  # lazy: most pages don't need it
     page = await resolve_page(request, address)
     return page is not None and page.is_visible_to(permissions, clusters, typed_by_them=typed_by_them)
 

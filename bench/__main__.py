@@ -43,6 +43,7 @@ NAMES = (
     "clusters",
     "aged",
     "lost_at_once",
+    "large_fleet",
     "idle",
     "footprint",
     "memory",

@@ -80,6 +80,9 @@ RATIOS = (
     Ratio("clients", "CPU", "zkdash", "parsing cons", goal=1.5),
     Ratio("start", "first page", "zkdash", "libraries and an empty page"),
     Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each"),
+    Ratio("large_fleet", "Receivers", "zkdash", "77b7a0d8", goal=0.5),
+    Ratio("large_fleet", "Views", "zkdash", "77b7a0d8", goal=0.5),
+    Ratio("large_fleet", "all lost", "zkdash", "77b7a0d8", goal=0.6),
     Ratio("idle", "CPU", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
     Ratio("idle", "CPU for a server", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
 )

@@ -7,9 +7,11 @@ from typing import Any
 from sqlalchemy import event, select
 
 from zkdash.store import Store
+from zkdash.store import deliveries as delivery_rows
+from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.periods import ClusterPeriod, find_overlapping
-from zkdash.store.queries import Upsert, execute_batch, save
-from zkdash.store.schema import outages, recorder_positions, runs
+from zkdash.store.queries import Upsert, execute_batch, fetch, save
+from zkdash.store.schema import deliveries, outages, recorder_positions, runs
 
 
 async def test_rows_are_inserted_or_replaced_and_read_in_order(store: Store) -> None:
@@ -60,3 +62,29 @@ async def test_many_periods_are_looked_up_with_one_statement(store: Store) -> No
 
     assert sorted(row["event_id"] for row in rows) == list(range(0, 3_000, 20))
     assert len(statements) == 1
+
+
+async def test_newest_delivery_of_each_route_and_state_is_one_that_the_reader_may_see(store: Store) -> None:
+    rest = {"kind": "firing", "payload": "", "last_error": "", "tries": 0, "refusals": 0, "next_try_at": 0}
+    stored = ["ops sent a", "ops sent b", "ops failed a", "chat sent a", "chat owed a", "other sent a"]
+    rows = [
+        dict(zip(("route", "state", "cluster"), words.split(), strict=True), id=words, number=n, created_at=n, **rest)
+        for n, words in enumerate(stored)
+    ]
+    await store.write(save, Upsert(deliveries, rows))
+
+    async def find(within):
+        filters = DeliveryFilter(["ops", "chat", "unused"], ["sent", "failed"], within=within, only_newest=True)
+        return {row["id"] for row in await store.read(delivery_rows.find, filters, 10)}
+
+    assert await find(None) == {"ops sent b", "ops failed a", "chat sent a"}
+    assert await find(VisibleTo(("a",), (), ("a",), ())) == {"ops sent a", "ops failed a", "chat sent a"}
+
+
+async def test_connection_reads_one_snapshot_and_the_next_one_is_current(store: Store) -> None:
+    async with store.connect() as connection:
+        assert await fetch(connection, select(runs)) == []
+        await store.write(save, Upsert(runs, [{"started_at": 1, "alive_at": 1}]))
+        assert await fetch(connection, select(runs)) == []
+
+    assert len(await store.read(fetch, select(runs))) == 1

@@ -216,11 +216,9 @@ def _select_maintenance(silences: Iterable[Silence], cluster: str, lookup: Clust
 
 
 def _select_silences(silences: Iterable[Silence], cluster: str, lookup: ClusterLookup) -> tuple[Silence, ...]:
-    return tuple(
-        _hide_reason_if_for_other_clusters(silence, cluster)
-        for silence in silences
-        if silence.matchers.covers(lookup.identify(cluster))
-    )
+    identity = lookup.identify(cluster)
+    covering = (silence for silence in silences if silence.matchers.covers(identity))
+    return tuple(_hide_reason_if_for_other_clusters(silence, cluster) for silence in covering)
 
 
 def _hide_reason_if_for_other_clusters(silence: Silence, cluster: str) -> Silence:

@@ -14,7 +14,13 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
 from zkdash.status.blindness import BlindPeriods
-from zkdash.status.evidence import EVIDENCE_MARGIN_MS, FAILURE_DETECTION_MS, RESTART_DETECTION_MS, Evidence
+from zkdash.status.evidence import (
+    EVIDENCE_MARGIN_MS,
+    FAILURE_DETECTION_MS,
+    RESTART_DETECTION_MS,
+    Evidence,
+    summarize_servers,
+)
 from zkdash.status.maintenance import Maintenance, list_maintenance
 from zkdash.store import Store
 from zkdash.store.deliveries import was_any_alert_delivered
@@ -118,12 +124,7 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
         newest_first = [each for each in newest_first if each.id >= transitions[0].id and not each.is_unwatched]
     status = sources.ensemble.latest(cluster)
 
-    # Only a server that has served reports an uptime.
-    servers_with_uptime: frozenset[str] = frozenset()
-    if any(change.now.serves for change in changes):
-        servers_with_uptime = await _read_servers_with_uptime_around(sources.history, cluster, evidence)
-
-    return replace(
+    evidence = replace(
         evidence,
         changes=tuple(changes),
         rule_events=tuple(candidate for candidate in reversed(newest_first) if candidate.kind is EventKind.RULE),
@@ -132,10 +133,21 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
             each.at for each in newest_first if each.cause is Cause.CONNECTION_LOST and each.at < evidence.start
         ),
         is_probed_often=_is_probed_often(sources.clusters.get(cluster)),
-        servers_with_uptime=servers_with_uptime,
         current_observers=frozenset() if status is None else status.verdict.non_voters,
         was_blind=await sources.blind_periods.covers(evidence.start, evidence.until),
     )
+    if not _needs_uptimes(evidence):
+        return evidence
+    return replace(
+        evidence, servers_with_uptime=await _read_servers_with_uptime_around(sources.history, cluster, evidence)
+    )
+
+
+def _needs_uptimes(evidence: Evidence) -> bool:
+    """They only rule out the restart of a server that seems to have served throughout."""
+    if evidence.awaits_probes:
+        return False
+    return any(server.was_reached and not server.has_failed for server in summarize_servers(evidence))
 
 
 async def read_outage_transitions(events: EventService, event: Event) -> list[Event]:

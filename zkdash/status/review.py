@@ -23,7 +23,6 @@ from zkdash.status.tracker import TrackedOutage
 from zkdash.store import events as event_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.incidents import IncidentFilter
-from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import FOREVER
 from zkdash.timeline.events import Event
 
@@ -93,9 +92,10 @@ async def _keep_clear_of_previous(sources: Sources, outage: Outage, unreviewed: 
 
 async def _find_overlapped(sources: Sources, outage: Outage) -> Outage | None:
     """Return the last earlier record with the same cause that hadn't ended at this one's start."""
-    kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
-    filters = OutageFilter([outage.cluster], outage.started_at + 1, outage.ended_at, kinds=kinds)
-    for other in map(outage_from_row, await sources.store.read(outage_rows.find, filters, _MAX_OVERLAPPING)):
+    rows = await sources.store.read(
+        outage_rows.find_with_impact, outage.cluster, outage.started_at + 1, outage.end_as_of(FOREVER), _MAX_OVERLAPPING
+    )
+    for other in map(outage_from_row, rows):
         if other.id >= outage.id:  # in the query, this would make SQLite read all earlier records
             continue
         if other.cause_name == outage.cause_name and FaultLocation.CREDENTIALS not in (other.fault, outage.fault):

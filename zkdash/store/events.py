@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import cache
 from typing import Any, TypedDict, Unpack, cast
 
-from sqlalchemy import ColumnElement, case, func, literal_column, select, text
+from sqlalchemy import ColumnElement, Integer, bindparam, case, func, literal_column, select, text
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
 from zkdash.store.queries import (
     Upsert,
-    build_conditions,
     delete_first,
     execute_batch,
     fetch,
@@ -94,32 +94,42 @@ class EventFilter(TypedDict, total=False):
 
 async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[Row]:
     """Return the events that match the filter."""
-    after = filters.get("after")
-    conditions = build_conditions(
-        (filters.get("ids"), events.c.id.in_),
-        (filters.get("clusters"), events.c.cluster.in_),
-        (filters.get("states"), events.c.to_state.in_),
-        (filters.get("subjects"), events.c.subject.in_),
-        (filters.get("since"), lambda since: events.c.at >= since),
-        (filters.get("until"), lambda until: events.c.at < until),
-        (filters.get("before"), lambda before: events.c.id < before),
-        (after, lambda after: events.c.id > after),
-    )
-    limit = filters.get("limit", 200)
-    if filters.get("by_time"):
-        return await fetch(
-            connection, select(events).where(*conditions).order_by(events.c.at, events.c.id).limit(limit)
-        )
-    if filters.get("since") and filters.get("clusters") is None:
-        conditions.append(events.c.id >= _select_lowest_id_since(filters["since"]))
+    values = {name: value for name, value in filters.items() if value is not None}
+    is_by_time = bool(values.pop("by_time", False))
+    has_lowest_id = bool(filters.get("since")) and "clusters" not in values
+    parameters = {name: list(value) if isinstance(value, Collection) else value for name, value in values.items()}
+    query = _build_search(frozenset(values) - {"limit"}, is_by_time=is_by_time, has_lowest_id=has_lowest_id)
+    return await fetch(connection, query, {"limit": 200} | parameters)
+
+
+_CONDITION_BY_FILTER = {
+    "ids": events.c.id.in_(bindparam("ids", expanding=True)),
+    "clusters": events.c.cluster.in_(bindparam("clusters", expanding=True)),
+    "states": events.c.to_state.in_(bindparam("states", expanding=True)),
+    "subjects": events.c.subject.in_(bindparam("subjects", expanding=True)),
+    "since": events.c.at >= bindparam("since"),
+    "until": events.c.at < bindparam("until"),
+    "before": events.c.id < bindparam("before"),
+    "after": events.c.id > bindparam("after"),
+}
+
+
+@cache  # building it takes longer than running it
+def _build_search(filter_names: frozenset[str], *, is_by_time: bool, has_lowest_id: bool) -> Select[Any]:
+    conditions = [_CONDITION_BY_FILTER[name] for name in sorted(filter_names)]
+    limit = bindparam("limit", type_=Integer)
+    if is_by_time:
+        return select(events).where(*conditions).order_by(events.c.at, events.c.id).limit(limit)
+    if has_lowest_id:
+        conditions.append(events.c.id >= _select_lowest_id_since(bindparam("since")))
 
     # The ids are chosen first, because the database may have to sort all events of the period.
-    order = events.c.id.desc() if after is None else events.c.id.asc()
+    order = events.c.id.asc() if "after" in filter_names else events.c.id.desc()
     ids = select(events.c.id).where(*conditions).order_by(order).limit(limit).correlate(None)
-    return await fetch(connection, select(events).where(events.c.id.in_(ids)).order_by(order))
+    return select(events).where(events.c.id.in_(ids)).order_by(order)
 
 
-def _select_lowest_id_since(since: int | None) -> ColumnElement[int]:
+def _select_lowest_id_since(since: ColumnElement[int]) -> ColumnElement[int]:
     """This ends a search by id at the start of its period. `+ 0` makes the database use the index of times."""
     return select(func.min(events.c.id + 0)).where(events.c.at >= since).correlate(None).scalar_subquery()
 

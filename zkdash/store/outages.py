@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import Any
 
 from sqlalchemy import (
@@ -13,6 +14,7 @@ from sqlalchemy import (
     Select,
     Text,
     and_,
+    bindparam,
     case,
     cast,
     delete,
@@ -139,6 +141,19 @@ async def find_page(connection: Connection, filters: OutageFilter, limit: int) -
 async def find(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
     """Return the records that match the filter, highest id first. Of too many, those that ended first are left out."""
     return await fetch(connection, _select_by_ids(_select_latest(filters, limit, outages.c.id), limit))
+
+
+async def find_with_impact(connection: Connection, cluster: str, since: int, until: int, limit: int) -> list[Row]:
+    """Like `find`, for all records of one cluster but disconnects."""
+    return await fetch(connection, _select_with_impact(limit), {"cluster": cluster, "since": since, "until": until})
+
+
+@cache  # building it takes longer than running it
+def _select_with_impact(limit: int) -> Select[Any]:
+    is_candidate = (outages.c.cluster == bindparam("cluster")) & (outages.c.started_at <= bindparam("until"))
+    query = select(outages.c.id).where(is_candidate, _HAS_IMPACT)
+    ongoing, ended = split_by_end(query, outages.c.ended_at, bindparam("since"))
+    return _select_by_ids([ongoing, ended.order_by(outages.c.ended_at.desc()).limit(limit)], limit)
 
 
 async def find_each(connection: Connection, searches: Sequence[tuple[OutageFilter, int]]) -> list[list[Row]]:

@@ -297,7 +297,12 @@ def is_among(id_column: Column[int], ids: Iterable[int]) -> ColumnElement[bool]:
 
 async def find_row(connection: Connection, table: Table, /, **values: object) -> Row | None:
     """Return the row with these column values, or None if no row matches."""
-    return await fetch_one(connection, select(table).filter_by(**values))
+    return next(iter(await fetch(connection, _select_first_row(table, tuple(values)), values)), None)
+
+
+@cache  # building it takes longer than running it
+def _select_first_row(table: Table, column_names: tuple[str, ...]) -> Select[Any]:
+    return select(table).where(*(table.c[name] == bindparam(name) for name in column_names)).limit(1)
 
 
 async def insert_one(connection: Connection, table: Table, row: Row) -> int:

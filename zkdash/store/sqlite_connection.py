@@ -17,6 +17,8 @@ class SqliteConnection(aiosqlite.Connection):
     After a cancellation, SQLAlchemy stops the thread a second time and would wait forever for it to respond.
     """
 
+    begins_with_next_statement = False
+    """Set this instead of sending BEGIN, which would take a turn of the thread."""
     _is_stopping = False
     _stopped: asyncio.Future[None] | None = None
     _opened: sqlite3.Connection | None = None
@@ -50,6 +52,7 @@ class SqliteConnection(aiosqlite.Connection):
 
     async def rollback(self) -> None:
         """Roll back the current transaction, if there is one: SQLAlchemy also asks for this after a commit."""
+        self.begins_with_next_statement = False
         if self.in_transaction:
             await super().rollback()
 
@@ -76,8 +79,9 @@ class _EagerCursor(aiosqlite.Cursor):
     _rows: list[sqlite3.Row] | None = None
     """The result, once the statement has run to its end."""
 
-    def __init__(self, connection: aiosqlite.Connection, cursor: sqlite3.Cursor) -> None:
+    def __init__(self, connection: SqliteConnection, cursor: sqlite3.Cursor) -> None:
         super().__init__(connection, cursor)
+        self._sqlite_connection = connection
         self._sqlite_cursor = cursor
 
     async def execute(self, sql: str, parameters: Iterable[Any] | None = None) -> Self:
@@ -94,4 +98,7 @@ class _EagerCursor(aiosqlite.Cursor):
             await super().close()
 
     def _execute_and_fetch(self, sql: str, parameters: Any) -> list[sqlite3.Row]:
+        if self._sqlite_connection.begins_with_next_statement:
+            self._sqlite_connection.begins_with_next_statement = False
+            self._sqlite_cursor.execute("BEGIN")
         return self._sqlite_cursor.execute(sql, parameters).fetchall()

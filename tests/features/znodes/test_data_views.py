@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gzip
 import re
-from html import unescape
+from urllib.parse import urlencode
 
 import pytest
 from kazoo.client import KazooClient
@@ -123,7 +123,9 @@ def test_value_over_a_limit_keeps_its_size_and_names_the_limit(zkdash):
 
 
 def test_export_is_offered_with_and_without_acls(zkdash):
-    urls = map(
-        unescape, re.findall(r'href="([^"]*/export[?][^"]*format=json[^"]*)"', page(zkdash, "/readings/time").text)
-    )
-    assert ['"acl"' in zkdash.get(url).text for url in urls] == [True, False]
+    dialog = page(zkdash, "/readings/time").text.partition('id="node-export"')[2].partition("</form>")[0]
+    fields = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', dialog)
+    checkbox = re.findall(r'type="checkbox" name="(\w+)" value="([^"]*)"', dialog)
+
+    urls = [f"/clusters/up/export?{urlencode(sent)}" for sent in (fields + checkbox, fields)]
+    assert ["acl" in zkdash.get(url).json()["znodes"][0] for url in urls] == [True, False]

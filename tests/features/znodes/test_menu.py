@@ -9,7 +9,6 @@ from unittest.mock import AsyncMock
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.website.html import Page
 from tests.support.website.site import running_site
 from zkdash.znodes.reader import ClusterReader
 
@@ -21,14 +20,20 @@ async def test_menu_has_six_entries_and_the_export_mentions_masking_if_it_applie
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with running_site(tmp_path, "prod") as site:
-        monkeypatch.setattr(site["prod"], "data", AsyncMock(return_value=(b"x", STAT)))
-        masked = await site.text("/clusters/prod/znodes/a?tab=stat", headers=WITHOUT_TREE)
+        monkeypatch.setattr(site["prod"], "data", AsyncMock(return_value=(b"", STAT)))
+        masked = await site.text("/clusters/prod/znodes/a", headers=WITHOUT_TREE)
         monkeypatch.setattr(ClusterReader, "masks", lambda *_: False)
-        unmasked = await site.text("/clusters/prod/znodes/a?tab=stat", headers=WITHOUT_TREE)
+        unmasked = await site.text("/clusters/prod/znodes/a", headers=WITHOUT_TREE)
 
     menu = re.findall(r'<div class="node-menu" .*?</header>', masked, re.DOTALL)[0]
-    entries = "Copy path Search subtree Subtree sizes Create an alert rule… Export… zkCli commands…"
-    assert Page(menu).line == entries
+    assert re.findall(r">\s*([^<>\s][^<>]*)<", menu) == [
+        "Copy path",
+        "Search subtree",
+        "Subtree sizes",
+        "Create an alert rule…",
+        "Export…",
+        "zkCli commands…",
+    ]
     assert ["Secrets are masked" in html for html in (masked, unmasked)] == [True, False]
     assert "Export anyway" not in masked
 

@@ -43,9 +43,9 @@ def open_in(open_page: OpenPage, locale: str, zone: str = NOON) -> Page:
 @pytest.mark.parametrize(
     ("locale", "written", "clock"),
     [
-        ("de-DE", ["1.235.000", "1,23M", "1,5 KiB", "1,235 s", "0,25 ms"], r"\d{1,2}:\d\d:\d\d"),
-        ("en-IN", ["12,35,000", "1.23M", "1.5 KiB", "1.235 s", "0.25 ms"], r"\d{1,2}:\d\d:\d\d\s[ap]m"),
-        ("hi-IN", ["12,35,000", "1.23M", "1.5 KiB", "1.235 s", "0.25 ms"], r"\d{1,2}:\d\d:\d\d\s(am|pm)"),
+        ("de-DE", ["1.234.567", "1,23M", "1,5 KiB", "1,235 s", "0,25 ms"], r"\d{1,2}:\d\d:\d\d"),
+        ("en-IN", ["12,34,567", "1.23M", "1.5 KiB", "1.235 s", "0.25 ms"], r"\d{1,2}:\d\d:\d\d\s[ap]m"),
+        ("hi-IN", ["12,34,567", "1.23M", "1.5 KiB", "1.235 s", "0.25 ms"], r"\d{1,2}:\d\d:\d\d\s(am|pm)"),
     ],
 )
 def test_charts_and_running_times_continue(

@@ -77,6 +77,10 @@ def test_stock_servers_are_named_one_after_the_other_and_the_timeline_says_why(
     ensemble = Ensemble(3, tmp_path / "stock", whitelist="srvr")
     try:
         ensemble.start()
+        for server in ensemble.servers:  # a restart shows as a lower count of packets
+            with kazoo_client(server.address) as client:
+                for _ in range(200):
+                    client.exists("/")
         dash = zkdash(f"prod={ensemble.hosts}", config=scaled_delays(f"{PROBES}\nadmin = off")).start()
         dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 2 * patience_s(), "a healthy cluster")
         leader = ensemble.leader().address

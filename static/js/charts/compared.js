@@ -143,3 +143,4 @@ document.addEventListener("keydown", (event) => {
   }
 });
 document.addEventListener("htmx:after:swap", draw);
+window.addEventListener("resize", draw);

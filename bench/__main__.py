@@ -45,6 +45,7 @@ NAMES = (
     "lost_at_once",
     "large_fleet",
     "idle",
+    "idle_fleet",
     "footprint",
     "memory",
     "move",

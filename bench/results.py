@@ -83,6 +83,7 @@ RATIOS = (
     Ratio("large_fleet", "Receivers", "zkdash", "77b7a0d8", goal=0.5),
     Ratio("large_fleet", "Views", "zkdash", "77b7a0d8", goal=0.5),
     Ratio("large_fleet", "all lost", "zkdash", "77b7a0d8", goal=0.6),
+    Ratio("idle_fleet", "CPU", "zkdash", "77b7a0d8", goal=0.75),
     Ratio("idle", "CPU", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
     Ratio("idle", "CPU for a server", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
 )

@@ -65,6 +65,8 @@ RATIOS = (
     Ratio("server_load", "leader's CPU", "zkdash, AdminServer", "Prometheus, usual", goal=2),
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
     Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
+    Ratio("charts_page", "CPU", "zkdash, 24h", "one cluster, 24h", goal=5),
+    Ratio("charts_page", "CPU", "zkdash, 30d", "one cluster, 30d", goal=5),
     Ratio("outage_page", "CPU", "zkdash", "summary", goal=2),
     Ratio("history_page", "CPU", "zkdash", "77b7a0d8", goal=1.5),
     Ratio("search", "end", "zkdash", "kazoo"),

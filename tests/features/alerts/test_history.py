@@ -15,6 +15,7 @@ from tests.support.fakes.webhook import receiver, status
 from tests.support.services.alerting import route
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
+from tests.support.website.fleet import lose
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
 from tests.support.website.share_links import creating_links_of_edition, share
@@ -206,6 +207,18 @@ async def test_alert_that_fired_before_the_range_is_listed_while_it_lasts_but_no
     assert (read_headline(html), read_column(html, "cluster")) == ("No new alerts", ["b", "a"])
     assert "2 earlier alerts lasted into this range" in Page(html).line
     assert read_column(await site.text(f"{HISTORY}?state=open"), "cluster") == ["a"]
+
+
+@ONE_ENGINE
+async def test_report_of_an_old_outage_leads_to_its_alerts(site, monkeypatch):
+    monkeypatch.setattr("zkdash.features.timeline.outage_page.pages.MAX_ALERTS_SHOWN", 0)
+    await lose(site, "b")
+    await site.settled()
+    (link,) = (link for link in Page(await site.text("/timeline/outages/1")).links if link.startswith(f"{HISTORY}?"))
+
+    monkeypatch.setattr(history, "now_ms", lambda: now_ms() + 40 * DAY_MS)
+
+    assert read_headline(await site.text(link)) == "1 alert"
 
 
 async def test_line_says_who_accepted_a_message_and_who_acknowledged(site):

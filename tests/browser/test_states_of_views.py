@@ -216,7 +216,7 @@ VIEWS = {
         partly=("/clusters/prod/usage", "13 znodes"),
         lost=("/clusters/gone/usage", GONE),
         large="it is about what is large",
-        error=("/clusters/prod/usage?path=/nowhere", "The starting znode doesn't exist."),
+        error=("/clusters/prod/usage?path=/nowhere", "/nowhere doesn't exist in Production."),
     ),
     "/clusters/{name}/znodes": of_znode(
         "/znodes",
@@ -383,11 +383,11 @@ VIEWS = {
     ),
     "/alerts/history": View(
         "/alerts/history",
-        first=("/alerts/history", "No alerts yet"),
+        first=("/alerts/history", "Alerts appear here when a rule fires"),
         connecting="a first try to connect is no incident",
         empty=("/alerts/history?cluster=zzz", "No matches"),
-        partly=("/alerts/history", "No alerts yet"),
-        lost=("/alerts/history", "Never connected gone"),
+        partly=("/alerts/history", "Alerts appear here when a rule fires"),
+        lost=("/alerts/history", "gone Never connected"),
         large=PAGED,
         error=("/alerts/history?before=zzz", "The parameter before can't be “zzz”"),
     ),

@@ -817,14 +817,14 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
         lost = await opened(site, "")
         await site.settled()
         assert site.platform.alerts.current.get("a").groups
-        assert "Nobody: no matching route" in await site.text("/")
+        assert "Nobody. No receiver gets this alert." in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
         site.platform.alerts.current.set_pending_rules("a", "RuleService", (down,))
         await until(lambda: site.platform.alerts.current.get("a").expected)
         for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
             page = await site.text(path)
             assert "If this continues, oncall will be notified of “server down” at about" in page, path
-            assert "Nobody: no matching route" not in page
+            assert "Nobody. No receiver gets this alert." not in page
             assert "No receivers in use" not in page
         site.platform.alerts.current.set_pending_rules("a", "RuleService", ())
         await until(lambda: not site.platform.alerts.current.get("a").expected)

@@ -20,7 +20,6 @@ from zkdash.zookeeper.admin.pacing import CommandPacer, choose_pause_s
 from zkdash.zookeeper.admin.sessions import EXPIRED
 from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.protocol import UNSIGNED_64
-from zkdash.zookeeper.service import ClusterService
 
 L = get_logger(__name__)
 POLLS_PER_TIMEOUT = 4
@@ -99,8 +98,13 @@ async def _ask_unless_pausing(
 class SessionPoller:
     """Polls the servers of all ensembles in turn, and passes their responses to each one's tracker and coverage."""
 
-    def __init__(self, clusters: ClusterService, ensemble_service: EnsembleService, now_ms: Callable[[], int]) -> None:
-        self._clusters = clusters
+    def __init__(
+        self,
+        ensemble_service: EnsembleService,
+        now_ms: Callable[[], int],
+        list_check_sessions: Callable[[str], Collection[int]],
+    ) -> None:
+        self._list_check_sessions = list_check_sessions
         self._ensemble_service = ensemble_service
         self._now_ms = now_ms
         self._poll_lock = asyncio.Lock()
@@ -167,7 +171,7 @@ class SessionPoller:
         leader = _find_leader(samples, answering_targets)
         asked_at = self._now_ms()
         ensemble.coverage.note_servers(answering_targets, leader, asked_at)
-        self._note_check_sessions(ensemble, asked_at)
+        ensemble.tracker.note_zkdash_sessions(self._list_check_sessions(ensemble.container.name), asked_at)
 
         is_full_poll = not only_servers
         leader_to_ask = leader if is_full_poll else NO_LEADER
@@ -180,11 +184,6 @@ class SessionPoller:
             will_pause = choose_pause_s(received_bytes) > MAX_POLL_INTERVAL_S
             await self._account_for_expiries(ensemble, answering_targets[leader], asked_at, will_pause=will_pause)
         return received_bytes
-
-    def _note_check_sessions(self, ensemble: TrackedEnsemble, at: int) -> None:
-        for name in self._clusters.on_same_ensemble(ensemble.container.name):
-            if (cluster := self._clusters.get(name)) is not None:
-                ensemble.tracker.note_zkdash_sessions(cluster.connection.check_session_ids, at)
 
     async def _account_for_expiries(
         self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int, *, will_pause: bool

@@ -58,7 +58,7 @@ class SessionService(Service):
         self._ensemble_by_cluster: dict[str, TrackedEnsemble] = {}
         self._tick_count = 0
         self._work_queue = TimeSlicedQueue()
-        self._poller = SessionPoller(clusters, ensemble_service, self._now_ms)
+        self._poller = SessionPoller(ensemble_service, self._now_ms, self._list_check_sessions)
         self._loss_log = LossLog(bus, store, server_states, engine)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -121,6 +121,13 @@ class SessionService(Service):
                 self._start_tracking(cluster, container)
 
         self._resolve_rules_of_untracked_clusters()
+
+    def _list_check_sessions(self, cluster: str) -> list[int]:
+        """Return the sessions that zkdash has lately opened to check an ensemble, for any of its clusters."""
+        session_ids: list[int] = []
+        for container in filter(None, map(self._clusters.get, self._clusters.on_same_ensemble(cluster))):
+            session_ids += container.connection.check_session_ids
+        return session_ids
 
     def _start_tracking(self, cluster: str, container: ClusterContainer) -> None:
         ensemble = TrackedEnsemble(container, tracked_since=self._now_ms())

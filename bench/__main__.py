@@ -29,6 +29,7 @@ NAMES = (
     "arrow_keys",
     "timeline_zoom",
     "outage_page",
+    "history_page",
     "charts_page",
     "rules_page",
     "search",

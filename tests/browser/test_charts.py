@@ -90,6 +90,11 @@ async def test_keys_move_the_cursor_and_zoom(charted, tab):
     async with tab.expect_navigation():
         await tab.keyboard.press("+")
     assert read_minutes(tab.url) == [0, 10]
+    await expect(tab.get_by_role("group", name="Znodes")).to_be_focused(**WAITING)
+    await tab.wait_for_load_state()
+    async with tab.expect_navigation():
+        await tab.keyboard.press("-")
+    await expect(tab.get_by_role("group", name="Znodes")).to_be_focused(**WAITING)
 
 
 async def test_ticks_differ_if_the_znodes_hardly_do(charted, tab):

@@ -94,15 +94,20 @@ function removeCursor() {
   draw();
 }
 
-function zoomTo(from, to) {
-  openRange(from, Math.max(to, from + MIN_ZOOM_MS));
+function zoomTo(from, to, pageUrl) {
+  openRange(from, Math.max(to, from + MIN_ZOOM_MS), pageUrl);
 }
 
-function zoomAroundCursor() {
+/** A page that opens at a chart gives it the focus, so that the next key works, too. */
+function pointAt(chart, pageUrl) {
+  return new URL(`#${chart.id}`, new URL(pageUrl, location.href));
+}
+
+function zoomAroundCursor(chart) {
   const { since, until } = readAxis();
   const length = (until - since) / 2;
   const from = Math.min(Math.max((cursor?.at ?? until) - length / 2, since), until - length);
-  zoomTo(from, from + length);
+  zoomTo(from, from + length, pointAt(chart, location.href));
 }
 
 function followPointer(event) {
@@ -137,9 +142,9 @@ document.addEventListener("keydown", (event) => {
     event.preventDefault();
     moveCursor(event.target, (cursor?.at ?? readAxis().until) + POINTS_BY_KEY[event.key] * readAxis().step);
   } else if (event.key === "+" || event.key === "=") {
-    zoomAroundCursor();
+    zoomAroundCursor(event.target);
   } else if (event.key === "-") {
-    location.assign(document.getElementById("compared").dataset.wider);
+    location.assign(pointAt(event.target, document.getElementById("compared").dataset.wider));
   }
 });
 document.addEventListener("htmx:after:swap", draw);

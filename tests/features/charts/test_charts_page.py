@@ -17,8 +17,11 @@ from tests.support.website.share_links import share
 from tests.support.website.site import READS, running_site
 from tests.support.website.team_views import team_form
 from zkdash.access.permissions import Role
+from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.features.charts.address import CHARTS
+from zkdash.features.clusters.chart_panel import Band
+from zkdash.web.core.query import format_datetime_local
 
 NAMES = [f"c{size}" for size in range(1, 9)]
 URL = f"/charts?{between()}"
@@ -131,6 +134,30 @@ async def test_clusters_on_the_same_servers_are_one_line_with_one_band_for_an_ou
 
     assert await until(list_bands) == ["a, b"]
     assert list(read_legend(await own_site.text(url), "znode_count")) == ["zqout", "a, b"]
+
+
+async def test_range_without_data_names_the_outage_that_it_lies_in(own_site):
+    await lose(own_site, "a")
+    url = f"/charts?q=cluster%3Da&range=own&from={format_datetime_local(now_ms() - 1000)}"
+
+    async def names_outage():
+        return re.search(r"No data in this time range.*\ba: [^<]*ongoing", await own_site.text(url), re.DOTALL)
+
+    await until(names_outage)
+
+
+async def test_ongoing_outage_is_named_and_no_maintenance_hides_it(own_site, monkeypatch):
+    bands = [
+        Band(start=1, end=2, x=0, width=60, label="a: over", is_planned=False),
+        Band(start=3, end=None, x=70, width=30, label="a: ongoing", is_planned=False),
+        Band(start=4, end=None, x=80, width=20, label="b: maintenance", is_planned=True),
+    ]
+    monkeypatch.setattr("zkdash.features.charts.pages.list_named_bands", lambda *_, **__: bands)
+
+    page = await own_site.text(f"/charts?{between()}")
+
+    assert re.findall(r'<rect class="chart-band[^"]*" x="(\d+)%"', page)[:3] == ["80", "0", "70"]
+    assert re.findall(r">([^<]+)</text>", page.partition("compared__label")[2])[0] == "a: ongoing"
 
 
 @pytest.mark.parametrize("reader", ["viewer", "live", "fixed", "team"])

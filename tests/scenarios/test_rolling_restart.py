@@ -77,12 +77,14 @@ def test_stock_servers_are_named_one_after_the_other_and_the_timeline_says_why(
     ensemble = Ensemble(3, tmp_path / "stock", whitelist="srvr")
     try:
         ensemble.start()
+        dash = zkdash(f"prod={ensemble.hosts}", config=scaled_delays(f"{PROBES}\nadmin = off")).start()
+        dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 2 * patience_s(), "a healthy cluster")
         for server in ensemble.servers:  # a restart shows as a lower count of packets
             with kazoo_client(server.address) as client:
                 for _ in range(200):
                     client.exists("/")
-        dash = zkdash(f"prod={ensemble.hosts}", config=scaled_delays(f"{PROBES}\nadmin = off")).start()
-        dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 2 * patience_s(), "a healthy cluster")
+        counted = r"^zkdash_server_packets_received\S*\{.*\} (?:[2-9]\d\d|\d{4,})\."
+        dash.wait_for(lambda: len(re.findall(counted, dash.get("/metrics").text, re.MULTILINE)) == 3, 0, "the counts")
         leader = ensemble.leader().address
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": dash.url("")}
         assert request(dash.port, "POST", "/clusters/prod/restart", headers=headers, body=b"by=Ada").status == 303

@@ -23,7 +23,7 @@ from kazoo.exceptions import KazooException
 from zkdash.common.clock import ClockWatch, now_ms, wait_for_tick
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel
-from zkdash.ensemble.comebacks import advance_presence
+from zkdash.ensemble.comebacks import Presence, advance_presence
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
 from zkdash.ensemble.extra_rounds import EXTRA_ROUND_GAP_S, MAX_EXTRA_ROUNDS, RoundBudget
 from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
@@ -815,8 +815,9 @@ class EnsembleProber:
         verdict = account_for_stuck_writes(status.verdict, writes)
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
-        without_uptime = [each for each in samples if not each.full and each.server not in self._last_uptime_samples]
-        presence = advance_presence(previous_status.presence, without_uptime, status.samples.values())
+        # Unchanged rounds don't come here, so the last one brings the counts of packets up to date.
+        presence = self._advance_presence(previous_status.presence, previous_status.samples.values(), previous_status)
+        presence = self._advance_presence(presence, samples, status)
         self.status = replace(
             status, verdict=verdict, last_unavailable_at=last_unavailable_at, presence=presence, writes=writes
         )
@@ -824,6 +825,12 @@ class EnsembleProber:
         # The lag changes all the time, so it's left out of the comparison.
         has_verdict_changed = replace(previous_status.verdict, lag=verdict.lag) != verdict
         self._on_sampled(self, samples, has_verdict_changed)
+
+    def _advance_presence(
+        self, presence: Mapping[str, Presence], samples: Iterable[Sample], status: EnsembleStatus
+    ) -> dict[str, Presence]:
+        without_uptime = [each for each in samples if not each.full and each.server not in self._last_uptime_samples]
+        return advance_presence(presence, without_uptime, status.samples.values())
 
     def _drop_unusable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
         current_servers = {server.name for server in self.status.servers}

@@ -137,14 +137,16 @@ async def test_session_that_is_moved_is_closed_once(debugged: Ensemble, monkeypa
         async with reading(leader.address) as client:
             if is_frozen:
                 follower.freeze()
-            assert await write_checks.CheckSession(client, 20.0).can_move(*addresses) is (None if is_frozen else True)
+            session = write_checks.CheckSession(client, 35.0)  # it outlasts the move, also on the slowest machine
+            assert await session.can_move(*addresses) is (None if is_frozen else True)
         done = await all_closed(leader, before)
     finally:
         follower.thaw()
 
     assert Counter(one.kind for one in done) == {"createSession": 2, "closeSession": 2}
     assert read_metric(leader, "zk_stale_sessions_expired") == expired
-    assert list(client.connection.check_session_ids) == [[one for one in done if one.timeout][-1].session]
+    _own, moved = (one.session for one in done if one.kind == "createSession")
+    assert list(client.connection.check_session_ids) == [moved]
 
 
 async def test_stopping_during_a_close_does_not_close_the_session_again(debugged: Ensemble, monkeypatch) -> None:

@@ -101,6 +101,9 @@ def test_rules_page_says_what_each_choice_of_the_form_gets(
         dash.wait_state("c", "CONNECTED")
         promised = {rule: read_promise(dash, rule)[0] for rule in ("quorum-at-risk", "server-down", "lost")}
         promised_no_quorum, note = read_promise(dash, "no-leader")
+        assert read_promise(dash, "quorum-at-risk")[1] == "critical via Server down"
+        assert "critical" in promised["server-down"]
+        promised["quorum-at-risk"].remove("critical")
 
         leader = own_ensemble.leader()
         own_ensemble.followers()[0].kill()

@@ -32,6 +32,8 @@ def test_missing_znode_is_404_with_a_link_to_its_parent(shared_dash: ZkDashProce
     assert answer.status == 404
     links = Page(answer.text).links
     assert f"/clusters/prod/znodes{tree.root}/a/b" in links  # the nearest existing one
+    search = links.index("/search?name=d&cluster=prod&run=again")
+    links[search] = shared_dash.get(links[search]).headers["location"]  # starting a search leads to its results
     assert all(shared_dash.get(link).status == 200 for link in links if not link.startswith("http"))
     problem(shared_dash.get(f"/api/v1/clusters/prod/znodes?path={tree.root}/a/b/c/d"), 404)
 

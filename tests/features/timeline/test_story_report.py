@@ -111,7 +111,7 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK), 
     async def nothing(*_: object) -> Any:
         return []
 
-    async def series(*_: object) -> Any:
+    async def series(*_: object, **__: object) -> Any:
         return SimpleNamespace(series={})
 
     return SimpleNamespace(

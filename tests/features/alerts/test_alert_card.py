@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
@@ -18,6 +19,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.spans import HOUR_MS
 from zkdash.config.windows import parse_windows
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.features.alerts.alert_card import find_path_to_open
 from zkdash.store import server_history
@@ -109,6 +111,8 @@ async def test_silenced_card_promises_only_what_is_true_of_outages(site, matcher
     assert "by ada: “disk”" in card
     assert ("You'll still be notified if quorum is lost" in card) is spares_outages
     assert "Acknowledge" not in card
+    with patch("zkdash.alerts.directory.name_proven_outage", return_value=ProvenOutage.NO_QUORUM):
+        assert "still be notified" not in await read_card(site, SERVER_DOWN)
 
     routes = [replace(each, hours=parse_windows("09:00-17:00 UTC")) for each in site.platform.config.alerts]
     site.platform.config = replace(site.platform.config, alerts=tuple(routes))

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-LAST_RELEASE = "77b7a0d8"
+LAST_RELEASE = "ac4395282"
 PACKAGE = Path("zkdash")
 HUNK = re.compile(r"@@ -\S+ \+(?P<first>\d+)(?:,(?P<count>\d+))? @@")
 

@@ -37,7 +37,7 @@ from zkdash.store.schema import Connection, metadata
 
 ROOT = Path(__file__).parents[2]
 RELEASES = ROOT / "tests/data/releases"
-STORED = ("store.sqlite.xz", "state.tar.xz")
+STORED = ("store.sqlite.xz", "state.tar.xz", "backup.sqlite.xz")
 SYSTEM_CA_FILE = "/etc/ssl/certs/ca-certificates.crt"
 """Stands for the system's file of authorities, which `sslrootcert=system` is read as, and which differs by machine."""
 

@@ -1,4 +1,4 @@
-"""A company's SMS gateway, written after the plugin guide of zkdash 1.8.0."""
+"""A company's SMS gateway, written after the plugin guide of zkdash 2.0.0."""
 
 from __future__ import annotations
 

@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.conftest import kazoo_client
+from tests.support.browser.live_pages import LIVE, STOP_CLOCKS
 
 
 @pytest.fixture
@@ -76,6 +77,8 @@ def test_filter_does_not_count_at_least_no_matches(topics, page):
 
 
 def test_failure_to_load_children_is_withdrawn_when_the_connection_is_back(topics, page):
+    expect(page.locator("#live")).to_have_attribute("data-state", LIVE)
+    page.evaluate(STOP_CLOCKS)  # otherwise, the page announces a pause of the machine as a lost connection
     page.evaluate(
         """() => new MutationObserver(([{ addedNodes }]) => window.announced ??= addedNodes[0]?.textContent)
             .observe(document.getElementById("announcer"), { childList: true })"""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import json
 import shutil
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from kazoo.exceptions import NodeExistsError
 from kazoo.security import make_digest_acl
 
 from tests.conftest import kazoo_client
@@ -39,10 +41,17 @@ def open_incidents(dash: ZkDashProcess, rule: str) -> list[dict[str, Any]]:
 
 def fill(server: ZooKeeperServer, dash: ZkDashProcess) -> None:
     """Create znodes, and wait until zkdash has seen them."""
-    with kazoo_client(server.address) as client:
-        for created in [client.create_async(f"/znode-{number}") for number in range(200)]:
-            created.get()
+    # A busy machine may pause the server until the client gives up its connection.
+    with kazoo_client(server.address, command_retry={"max_tries": -1, "deadline": patience_s()}) as client:
+        client.retry(create_missing_znodes, client)
     dash.wait_for(lambda: znodes_seen(dash, server) == 205, patience_s(), "these znodes and its own five")
+
+
+def create_missing_znodes(client):
+    missing = {f"znode-{number}" for number in range(200)}.difference(client.get_children("/"))
+    for created in [client.create_async(f"/{name}") for name in missing]:
+        with contextlib.suppress(NodeExistsError):  # a request of the lost connection has arrived after all
+            created.get()
 
 
 def znodes_seen(dash: ZkDashProcess, server: ZooKeeperServer) -> float:

@@ -1,4 +1,4 @@
-"""Decides which tests have to run: those that are new, have failed, or use what has changed since they passed."""
+"""Decides which recorded tests have to run: those that have failed, or use what has changed since they passed."""
 
 from __future__ import annotations
 
@@ -23,10 +23,8 @@ BUDGET_S = 360.0
 @dataclass
 class Selection:
     tests: list[str] = field(default_factory=list)
-    new_count: int = 0
-    """How many of the tests have no record."""
     seconds: float = 0.0
-    """How long the others took last time, one after another."""
+    """How long they took last time, one after another."""
     postponed: list[Run] = field(default_factory=list)
     """Tests that use a changed feature only in passing, and don't fit into the budget."""
     changed_files: set[str] = field(default_factory=set)
@@ -71,11 +69,8 @@ class Selector:
         selection = self._selection
         in_passing = []
         for test in tests:
-            run = self._runs.get(test)
-            if run is None:
-                selection.tests.append(test)
-                selection.new_count += 1
-            elif run.version not in self._digests_by_version:  # it has failed
+            run = self._runs[test]
+            if run.version not in self._digests_by_version:  # it has failed
                 self._add(run)
             elif changes := self._find_used_changes(run):
                 slots = set(run.slots)

@@ -60,10 +60,10 @@ def passed(test, *used, seconds=1.0):
     return Run(test, "old", seconds, array("I", map(slot_of, used)))
 
 
-def select(runs, changed_files, tests=()):
+def select(runs, changed_files):
     digests = {name: part.digest for name, part in outline(FILES).items()}
     selector = Selector(outline(FILES | changed_files), {run.test: run for run in runs}, {"old": digests})
-    return selector.select([*(run.test for run in runs), *tests])
+    return selector.select(run.test for run in runs)
 
 
 def replace(file, old, new):
@@ -102,12 +102,12 @@ def test_change_selects_the_tests_that_use_it(change):
     assert select(runs, changed_files).tests == expected.split()
 
 
-def test_new_and_failed_tests_run_without_a_change():
+def test_failed_tests_run_without_a_change():
     runs = [passed("passed", "pyproject.toml"), Run("failed", FAILED, 1.0, array("I"))]
-    assert select(runs, {}, tests=["new"]).tests == ["failed", "new"]
+    assert select(runs, {}).tests == ["failed"]
 
 
-def test_only_slow_tests_that_merely_start_a_changed_feature_are_left_to_ci():
+def test_only_slow_tests_that_merely_start_a_changed_feature_are_left_out():
     start, publish = "zkdash/features/notes/service.py::start", "zkdash/features/notes/service.py::publish"
     runs = [passed(f"tests/test_{number}.py::quick", start) for number in range(MAX_USERS_OF_RARE_PART)]
     runs += [

@@ -106,6 +106,7 @@ async def test_error_while_applying_a_named_file_is_shown_until_one_is_applied()
     assert reload.platform.reload_trouble == ""
 
 
+@pytest.mark.gate
 async def test_contents_from_before_a_reload_are_not_applied_after_it() -> None:
     reload = Reloading()
     async with reload.app._reload_lock:
@@ -191,6 +192,7 @@ async def test_incidents_of_removed_clusters_are_closed_once_the_clusters_of_kub
     reload.platform.alerts.watch_only.assert_called_once()
 
 
+@pytest.mark.gate
 async def test_with_postgresql_incidents_are_closed_only_after_replicas_have_agreed_for_a_while(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from tests.support.fakes.ensembles import serving
 from tests.support.website.site import running_site
 from zkdash.apps.application import ClusterApplications
@@ -45,6 +47,7 @@ def find_entries(platform, name):
     return found - STORED - SHORT_LIVED
 
 
+@pytest.mark.gate
 async def test_removed_cluster_leaves_no_entries_and_others_keep_theirs(tmp_path, monkeypatch):
     async with running_site(tmp_path, "kept", "removed") as site:
         platform = site.platform

@@ -11,13 +11,13 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - run: make --keep-going check test test-long PYTHON=python
+      - run: make --keep-going check test test-gate PYTHON=python
 
   macos:
     runs-on: macos-latest

@@ -9,6 +9,8 @@ from zkdash.access.sessions import Session, Sessions
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 
+pytestmark = pytest.mark.gate
+
 
 async def end_without_store(sessions: Sessions, session: Session, store: Store) -> None:
     with away(store), pytest.raises(StoreUnavailable):

@@ -22,7 +22,7 @@ from tests.support.website.site import READS, Site, message, message_with, runni
 from zkdash.config.access import AccessConfig, GrantConfig, OidcConfig
 from zkdash.store import schema
 
-pytestmark = READS
+pytestmark = [pytest.mark.gate, READS]
 WITH_DENIAL = (*GRANTS, GrantConfig("no-guests", role="none", groups=("guests",), clusters=("prod",)))
 BY_PROXY = AccessConfig("proxy", WITH_DENIAL, proxies=LOOPBACK)
 PROD = "/api/v1/clusters/prod"
@@ -66,7 +66,6 @@ async def behind_proxy(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
         yield one
 
 
-@pytest.mark.main_way
 async def test_denial_applies_if_groups_need_their_scope(site: Site, provider: StrictProvider) -> None:
     provider.claims["groups"] = ["guests"]
     await sign_in(site)

@@ -42,6 +42,7 @@ def test_owner_of_a_socket_is_known_until_it_is_closed(monkeypatch, tmp_path, ha
         assert system.find_socket_owner(*ends) is None
 
 
+@pytest.mark.gate
 @AS_ROOT
 def test_other_user_can_look_but_not_save(zkdash):
     dash = zkdash(config="[web]\nlisten = 127.0.0.1:0\nsave_in_browser = yes\n").start()
@@ -64,6 +65,7 @@ def test_other_user_can_look_but_not_save(zkdash):
     assert (status, "Add your first receiver" in text) == (200, False)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("owner", "status"), [(os.geteuid(), 200), (os.geteuid() + 1, 403), (None, 403)])
 async def test_opened_files_are_only_for_the_user_who_opened_them(tmp_path, monkeypatch, owner, status):
     monkeypatch.setattr("zkdash.access.local_requests.find_socket_owner", lambda *_: owner)
@@ -74,6 +76,7 @@ async def test_opened_files_are_only_for_the_user_who_opened_them(tmp_path, monk
     assert ("Only the user who ran zkdash files open" in text) == (status == 403)
 
 
+@pytest.mark.gate
 async def test_no_token_is_valid_without_sign_in(tmp_path):
     token, basic = ("Authorization", "Bearer zkd_made-up"), ("Authorization", "Basic YTpi")
     async with running_site(tmp_path) as site:

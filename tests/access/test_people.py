@@ -86,6 +86,7 @@ async def test_same_subject_at_another_provider_is_somebody_else(site: Site, pro
     assert await belongings.get_statuses() == (401, 410)
 
 
+@pytest.mark.gate
 async def test_renamed_person_keeps_everything(site: Site, provider: StrictProvider) -> None:
     leo = await come_from_provider(site, provider, "leo", "ops", sub="1")
     belongings = await create_belongings(leo)

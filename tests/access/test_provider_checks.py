@@ -82,7 +82,7 @@ async def wait_for_refreshes(provider: StrictProvider, count: int = 3) -> None:
     await until(lambda: provider.refresh_count >= total, what=f"{count} refreshes")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_ended_session_closes_its_open_page_but_no_token_or_link(
     site: Site, provider: StrictProvider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -318,6 +318,7 @@ async def test_sign_out_ends_the_session_at_the_provider(site: Site, provider: S
         assert await response.text() == "You are logged out"
 
 
+@pytest.mark.gate
 async def test_sign_out_works_while_the_provider_is_down(site: Site, provider: StrictProvider) -> None:
     leo = await come_from_provider(site, provider, "leo")
     switch_provider(site, by_provider(provider))

@@ -15,6 +15,8 @@ from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import find_row
 
+pytestmark = pytest.mark.gate
+
 IDLE_S = 3600.0
 Pair = tuple[Store, Store]
 

@@ -79,7 +79,7 @@ async def test_token_is_shown_once_and_stored_as_a_hash(site: Site) -> None:
     assert (await actions(site))[-1] == ("token-create", "ada", "a script")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_token_permissions_are_limited_by_owner_role_and_clusters(site: Site) -> None:
     secret, lesser, narrow = await made(site), await made(site, role="viewer"), await made(site, clusters="prod")
     assert await status_of(site, "/api/v1/clusters/prod", narrow) == 200
@@ -94,6 +94,7 @@ async def test_token_permissions_are_limited_by_owner_role_and_clusters(site: Si
     assert await status_of(site, "/api/v1/silences", secret, "POST", json=body) == 403
 
 
+@pytest.mark.gate
 @READS
 async def test_invalid_token_is_rejected_even_with_a_valid_cookie(shared_site: Site) -> None:
     async with shared_site.client.get("/api/v1/clusters", headers={"Authorization": "Bearer zkd_wrong"}) as answer:
@@ -103,6 +104,7 @@ async def test_invalid_token_is_rejected_even_with_a_valid_cookie(shared_site: S
         assert await status_of(shared_site, "/api/v1/clusters", secret) == 401
 
 
+@pytest.mark.gate
 async def test_expired_revoked_and_orphaned_tokens_are_rejected(site: Site, tmp_path: Path) -> None:
     expired, revoked, orphaned = await made(site), await made(site), await made(site)
     tokens = site.platform.access.tokens
@@ -133,6 +135,7 @@ async def works(site: Site, secret: str, link: str) -> tuple[int, int]:
     return await status_of(site, "/api/v1/clusters", secret), await status_of(site, link, "")
 
 
+@pytest.mark.gate
 async def test_tokens_and_links_of_a_removed_user_stay_revoked_when_the_name_is_reused(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -149,6 +152,7 @@ async def test_tokens_and_links_of_a_removed_user_stay_revoked_when_the_name_is_
     }
 
 
+@pytest.mark.gate
 async def test_expired_link_of_a_removed_user_is_revoked_since_it_could_be_extended(site, tmp_path, monkeypatch):
     monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
     await shared(site)
@@ -163,6 +167,7 @@ async def test_expired_link_of_a_removed_user_is_revoked_since_it_could_be_exten
     assert link.revoked_at is not None
 
 
+@pytest.mark.gate
 async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_startup(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,6 +184,7 @@ async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_
     assert (await works(site, "", link))[1] == 410
 
 
+@pytest.mark.gate
 async def test_incomplete_users_file_revokes_no_token(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -194,6 +200,7 @@ async def test_incomplete_users_file_revokes_no_token(
         assert await works(site, secret, link) == (200, 200), repr(half)
 
 
+@pytest.mark.gate
 async def test_missing_users_file_removes_no_user(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
     secret, link = await made(site), await shared(site)
@@ -204,6 +211,7 @@ async def test_missing_users_file_removes_no_user(site: Site, tmp_path: Path, mo
     assert await works(site, secret, link) == (200, 200)
 
 
+@pytest.mark.gate
 @READS
 async def test_a_revoked_token_ends_its_stream(shared_site: Site) -> None:
     secret = await made(shared_site)
@@ -217,6 +225,7 @@ async def test_a_revoked_token_ends_its_stream(shared_site: Site) -> None:
     assert message.data == 1001
 
 
+@pytest.mark.gate
 async def test_last_use_of_a_token_is_shown_and_saved_once_a_minute(site: Site) -> None:
     secret = await made(site)
     assert "never" in await site.text("/account")
@@ -232,6 +241,7 @@ async def test_last_use_of_a_token_is_shown_and_saved_once_a_minute(site: Site) 
     assert (again.find(secret).used_at, again.find(secret).used_from) == (first, "127.0.0.1")  # type: ignore[union-attr]  # as above
 
 
+@pytest.mark.gate
 @READS
 async def test_token_is_not_accepted_for_account_pages_and_share_links(shared_site: Site) -> None:
     secret, narrow = await made(shared_site), await made(shared_site, clusters="prod")
@@ -248,6 +258,7 @@ async def test_token_is_not_accepted_for_account_pages_and_share_links(shared_si
         assert answer.status == 403
 
 
+@pytest.mark.gate
 @READS
 async def test_invalid_token_form_is_rejected(shared_site: Site) -> None:
     before = shared_site.platform.access.tokens.list_entries()
@@ -267,6 +278,7 @@ async def test_invalid_token_form_is_rejected(shared_site: Site) -> None:
         assert shared_site.platform.access.tokens.list_entries() == before
 
 
+@pytest.mark.gate
 async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
     token = site.platform.access.tokens.find(await made(site))
     site.client.session.cookie_jar.clear()
@@ -280,6 +292,7 @@ async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
     assert (await actions(site))[-1] == ("token-revoke", "root", "a script")
 
 
+@pytest.mark.gate
 async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     token = site.platform.access.tokens.find(await made(site))
 
@@ -297,6 +310,7 @@ async def test_failed_deletion_of_a_token_is_retried_later(site: Site, monkeypat
     assert again.list_entries() == []  # and still revoked after a restart
 
 
+@pytest.mark.gate
 async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> None:
     access = by_password(tmp_path, user("ada", "ops"), user("bob"), user("root"))
     access = replace(access, grants=tuple(replace(grant, unmask=True) for grant in access.grants))
@@ -327,6 +341,7 @@ async def test_entries_belong_to_users_as_the_configuration_compares_names(store
     assert len(again.list_entries("Ada")) == 1
 
 
+@pytest.mark.gate
 async def test_links_that_tokens_made_before_1_0_have_their_owners_permissions(site: Site) -> None:
     secret, link = await made(site), await shared(site)
     async with site.platform.store.begin() as connection:

@@ -29,7 +29,7 @@ def typed(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
     return lambda text: monkeypatch.setattr("sys.stdin", io.StringIO(text))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_user_command_adds_and_removes_users(
     tmp_path: Path, typed: Callable[[str], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -141,6 +141,7 @@ async def test_users_whose_names_differ_only_by_case_are_told_apart(tmp_path: Pa
     ]
 
 
+@pytest.mark.gate
 def test_user_command_keeps_owner_mode_and_links_of_the_file(
     tmp_path: Path, typed: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

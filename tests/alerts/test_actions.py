@@ -56,6 +56,7 @@ async def until_asleep(here: AlertingServices) -> None:
     await until(lambda: here.alerts._dispatcher.worker.resting)
 
 
+@pytest.mark.gate
 async def test_acknowledgement_is_recorded_and_stops_repeats(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
         await here.record(lost("a"))
@@ -75,7 +76,7 @@ async def test_acknowledgement_is_recorded_and_stops_repeats(store: Store, clock
                 await here.alerts.actions.acknowledge(incident_id, by)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_silence_lists_the_notifications_it_held_back(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
         draft = SilenceDraft(Matchers(clusters=("a*",)), "upgrade", "ada", ends_at=T0 + 600_000)
@@ -119,6 +120,7 @@ async def test_invalid_silence_is_rejected_with_the_reason(store: Store, clock: 
             assert await here.alerts.silences() == [], change
 
 
+@pytest.mark.gate
 async def test_silences_follow_the_configuration(store: Store, clock: Clock, there: Receiver) -> None:
     one = SilenceConfig("night", clusters=("a",), window="00:00-24:00", reason="backup", author="ada")
     one = replace(one, ends_at=T0 + 10**12)  # longer than a page allows, which must not stop alerts
@@ -170,6 +172,7 @@ async def test_no_notifications_while_zkdash_may_be_offline(store: Store, clock:
         assert here.alerts.hold_reason == ""
 
 
+@pytest.mark.gate
 async def test_new_route_receives_open_incidents_and_removed_route_their_end(
     store: Store, clock: Clock, there: Receiver
 ) -> None:
@@ -193,7 +196,7 @@ async def test_new_route_receives_open_incidents_and_removed_route_their_end(
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize("told_before", [True, False])
 async def test_route_that_no_longer_matches_still_gets_resolved_notices(
@@ -213,7 +216,7 @@ async def test_route_that_no_longer_matches_still_gets_resolved_notices(
         assert len(there.hits) == (2 if told_before else 0)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_waiting_notifications_survive_a_restart(store: Store, clock: Clock, there: Receiver) -> None:
     ops = route(there, on=EVERYTHING)
@@ -235,6 +238,7 @@ async def test_waiting_notifications_survive_a_restart(store: Store, clock: Cloc
     assert [hit.json()["data"]["kind"] for hit in there.hits] == ["firing", "repeat", "resolved"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_route_by_label_keeps_its_waiting_notifications_when_zkdash_starts_again(
     store: Store, clock: Clock, there: Receiver
@@ -324,7 +328,7 @@ async def passes(here: AlertingServices, seconds: float) -> None:
     here.clock.advance(seconds)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_cluster_suspended_at_shutdown_opens_no_incident(store: Store, clock: Clock, there: Receiver) -> None:
     ops = route(there, on=EVERYTHING, group_wait_s=0.0)
@@ -354,7 +358,7 @@ async def test_nothing_is_planned_before_it_may_be_due(store: Store, clock: Cloc
         await here.tried(1)  # the clock stands still, so the loss has woken the dispatcher
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_outage_that_began_as_a_suspension_sends_one_resolved_notice(
     store: Store, clock: Clock, there: Receiver
@@ -387,7 +391,7 @@ async def test_server_incident_that_outlasts_a_loss_is_sent_to_server_routes(
     assert [one["rule"] for one in there.hits[0].json()["data"]["incidents"]] == ["server-down"]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_an_escalation_goes_to_the_other_route(store: Store, clock: Clock, there: Receiver) -> None:
     ops = route(there, escalate_after_s=600.0, escalate_to="boss")
@@ -419,6 +423,7 @@ async def test_two_hundred_simultaneous_losses_cause_few_messages(store: Store, 
         assert len(there.hits) <= 3
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_loss_during_a_pause_is_sent_ten_seconds_after_it(store: Store, clock: Clock, there: Receiver) -> None:
     problem = find_own_problem((), loop_delay_s=5.0, since_loop_delay_s=0.0)

@@ -16,7 +16,7 @@ from zkdash.store import Store
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
 
-pytestmark = pytest.mark.long  # each test starts a process
+pytestmark = [pytest.mark.gate, pytest.mark.long]  # each test starts a process
 
 BEFORE_COMMIT = ("transition-seen", "before-commit")
 AFTER_COMMIT = (

@@ -2,6 +2,8 @@
 
 from unittest.mock import Mock
 
+import pytest
+
 from tests.support.builders.observations import lost
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.webhook import receiver
@@ -10,6 +12,7 @@ from tests.support.until import until
 from zkdash.common import priority
 
 
+@pytest.mark.gate
 async def test_reload_waits_while_an_alert_is_on_its_way(store, monkeypatch):
     clock = Clock()
     async with receiver() as hook, alerting(store, clock, route(hook)) as here:

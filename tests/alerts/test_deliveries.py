@@ -36,6 +36,8 @@ from zkdash.store.rows import to_row
 from zkdash.store.workers import BATCH_SIZE
 from zkdash.zookeeper.states import ConnectionStatus
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def clock() -> Clock:
@@ -48,7 +50,6 @@ async def there() -> AsyncIterator[Receiver]:
         yield one
 
 
-@pytest.mark.slow
 async def test_loss_and_recovery_are_each_sent_once(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there, secret=b"key")) as here:
         await here.record(starting("a"), connected("a"), suspended("a"))
@@ -83,7 +84,6 @@ async def test_loss_and_recovery_are_each_sent_once(store: Store, clock: Clock, 
         ]
 
 
-@pytest.mark.slow
 async def test_never_connected_cluster_notifies_once_across_restarts(
     store: Store, clock: Clock, there: Receiver
 ) -> None:
@@ -121,7 +121,6 @@ async def test_each_route_gets_only_what_it_is_configured_for(store: Store, cloc
     ]
 
 
-@pytest.mark.slow
 @ONE_ENGINE
 async def test_message_says_what_the_configuration_says_about_the_cluster(
     store: Store, clock: Clock, there: Receiver
@@ -278,7 +277,6 @@ async def test_delivery_is_not_retried_before_its_outcome_is_stored(
     assert len(there.hits) == 1
 
 
-@pytest.mark.slow
 async def test_old_deliveries_are_deleted_unless_pending_or_open(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
         here.bus.config = replace(here.bus.config, store=StoreConfig("", keep_events_days=4, keep_deliveries_days=2))

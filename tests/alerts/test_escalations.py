@@ -47,6 +47,7 @@ def clusters(boss: Receiver) -> list[tuple[str, list[str]]]:
     return [(one["kind"], [incident["cluster"] for incident in one["incidents"]]) for one in data]
 
 
+@pytest.mark.gate
 async def test_escalation_is_dropped_when_somebody_acknowledges(here: AlertingServices, boss: Receiver) -> None:
     attempts = len(boss.hits)
     boss.otherwise = status(200)
@@ -60,6 +61,7 @@ async def test_escalation_is_dropped_when_somebody_acknowledges(here: AlertingSe
     assert {(one.state, one.last_error) for one in found} == {(DeliveryState.DROPPED, "ada acknowledged it first")}
 
 
+@pytest.mark.gate
 async def test_escalation_is_dropped_when_the_clusters_recover(here: AlertingServices, boss: Receiver) -> None:
     attempts = len(boss.hits)
     boss.otherwise = status(200)
@@ -68,6 +70,7 @@ async def test_escalation_is_dropped_when_the_clusters_recover(here: AlertingSer
     assert len(boss.hits) == attempts
 
 
+@pytest.mark.gate
 async def test_incidents_that_nobody_acknowledged_are_escalated_again(here: AlertingServices, boss: Receiver) -> None:
     attempts = len(boss.hits)
     boss.otherwise = status(200)
@@ -81,6 +84,7 @@ async def test_incidents_that_nobody_acknowledged_are_escalated_again(here: Aler
     assert clusters(boss)[attempts + 1 :] == [("escalation", ["a"]), ("resolved", ["b"])]
 
 
+@pytest.mark.gate
 async def test_a_failing_route_is_known_with_the_time_of_its_first_failure(here: AlertingServices) -> None:
     failed_at = T0 + 910_000
     await pass_s(here, 60)

@@ -135,6 +135,7 @@ def test_url_is_a_secret_that_may_be_in_a_file(tmp_path: Path) -> None:
     assert TOKEN not in repr(config)
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_heartbeat_waits_for_a_hold_and_pages_show_its_failure(tmp_path: Path, monitor: Receiver) -> None:
     monitor.otherwise = status(404)

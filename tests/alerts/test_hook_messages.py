@@ -72,6 +72,7 @@ def test_relapse_that_pages_nobody_keeps_the_acknowledgement():
     assert story.past.incidents[-3].is_acknowledged
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_relapse_has_the_usual_types_and_its_own_times_and_events(store):
     hook = Inbox()
@@ -87,6 +88,7 @@ async def test_relapse_has_the_usual_types_and_its_own_times_and_events(store):
     assert not hook.open_alerts
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_hook_that_was_away_is_only_told_to_act_on_the_present_relapse(store):
     hook = Inbox()
@@ -103,6 +105,7 @@ async def test_hook_that_was_away_is_only_told_to_act_on_the_present_relapse(sto
     assert marks == [("cluster.lost", False)]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_relapse_does_not_wait_for_the_retry_of_its_earlier_recovery(store):
     hook = Inbox()
@@ -129,6 +132,7 @@ def test_clusters_that_fail_together_are_one_message_for_people_and_one_each_for
     assert [incidents for *_, incidents in story.told] == losses
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_new_address_of_a_hook_is_reminded_of_each_lost_cluster_and_of_no_healthy_one(store):
     route, moved = Inbox().route(on=ON_BOTH), Inbox("moved")

@@ -123,6 +123,7 @@ async def find_delivery(services):
     return delivery
 
 
+@pytest.mark.gate
 async def test_killed_script_waits_a_minute_and_is_spared_after_the_outage(store, caplog):
     script = Script(TIMES_OUT)
     async with alerting(store, Clock(), script.route(), Inbox().route()) as services:
@@ -146,6 +147,7 @@ async def test_killed_script_waits_a_minute_and_is_spared_after_the_outage(store
         assert script.runs == ["firing", "firing", "firing!"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_script_that_did_nothing_is_spared_once_the_outage_is_over_and_known(store):
     script = Script(DOES_NOTHING)
@@ -159,6 +161,7 @@ async def test_script_that_did_nothing_is_spared_once_the_outage_is_over_and_kno
     assert script.runs == ["firing"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize("result", [DOES_NOTHING, FAILS])
 async def test_alert_that_may_have_reached_nobody_arrives_late_and_marked(store, result):
@@ -173,6 +176,7 @@ async def test_alert_that_may_have_reached_nobody_arrives_late_and_marked(store,
     assert script.runs == ["firing", "firing!"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_late_webhook_gets_the_header_with_the_same_body_and_id(store):
     async with receiver() as there, alerting(store, Clock(), route(there, on=ON_LOST)) as services:
@@ -186,6 +190,7 @@ async def test_late_webhook_gets_the_header_with_the_same_body_and_id(store):
     assert (late.id, late.body) == (first.id, first.body)
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_retries_wait_during_a_silence_also_without_the_database(store):
     script = Script(FAILS)
@@ -203,6 +208,7 @@ async def test_retries_wait_during_a_silence_also_without_the_database(store):
     assert script.runs == ["firing", "firing"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_silence_that_only_mutes_another_route_does_not_pause_the_retries(store):
     script = Script(FAILS)
@@ -221,6 +227,7 @@ async def mute_route(connection, name):
     await connection.execute(table.update().where(table.c.route == name).values(muted=muting.SILENCED))
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize(
     ("has_crashed", "wait_s", "has_recovered"), [(True, 350, True), (True, 350, False), (False, 50, False)]
@@ -246,6 +253,7 @@ async def test_script_is_given_its_timeout_only_if_it_may_outlive_zkdash(
     assert script.runs == (["firing"] if has_recovered else ["firing", "firing"])
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_webhook_that_a_stop_has_cut_off_gets_a_minute_and_is_not_dropped(store):
     clock, finished = Clock(), asyncio.Event()
@@ -266,6 +274,7 @@ async def test_webhook_that_a_stop_has_cut_off_gets_a_minute_and_is_not_dropped(
     assert there.hits[1].headers["zkdash-already-resolved"] == "1"
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_reminder_waits_after_a_start_until_zkdash_knows_whether_the_outage_lasts(store):
     script, clock = Script(ACCEPTS), Clock()
@@ -290,6 +299,7 @@ async def test_test_is_attempted_once(store):
         assert (script.runs, (await find_delivery(services)).state) == (["test"], DeliveryState.FAILED)
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_hanging_recovery_neither_passes_for_an_all_clear_nor_goes_before_the_next_outage(store):
     script = Script(ACCEPTS)
@@ -308,6 +318,7 @@ async def test_hanging_recovery_neither_passes_for_an_all_clear_nor_goes_before_
     assert script.titles[-1].startswith("Recurred")
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_new_outage_goes_before_the_retry_of_an_earlier_one(store):
     script = Script(DOES_NOTHING)
@@ -324,6 +335,7 @@ async def test_new_outage_goes_before_the_retry_of_an_earlier_one(store):
     assert script.runs == ["firing", "firing", "firing!"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_retried_recovery_waits_for_the_end_of_an_outage_that_the_script_does_not_get(store):
     script = Script(ACCEPTS)
@@ -344,6 +356,7 @@ async def test_retried_recovery_waits_for_the_end_of_an_outage_that_the_script_d
     assert [title.partition(":")[0] for title in script.titles] == ["Critical", "Resolved", "Resolved"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize("on", [ON_LOST, frozenset({"LOST", "CRITICAL"})])
 async def test_alert_that_a_lasting_one_has_replaced_is_not_marked_as_resolved(store, on):

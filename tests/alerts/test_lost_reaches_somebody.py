@@ -40,6 +40,8 @@ from zkdash.common.events import Cause, Severity
 from zkdash.store import Store
 from zkdash.store.incidents import find_open
 
+pytestmark = pytest.mark.gate
+
 CLUSTERS = st.sampled_from("abc")
 SITES = st.sampled_from(["east", "west"])
 INBOXES = st.sampled_from(["chat", "pager", "other pager"])

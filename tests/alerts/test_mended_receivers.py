@@ -28,6 +28,7 @@ async def repair(here, inbox, how):
     await here.rests()
 
 
+@pytest.mark.gate
 async def test_new_loss_overtakes_refused_messages_and_their_recovery_is_no_all_clear(store):
     inbox = Inbox(status=404)
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -72,6 +73,7 @@ async def test_what_was_given_up_is_sent_after_a_repair_if_it_still_matters(stor
         assert here.alerts.delivery_stats.count_deliveries()["failed"] == 3
 
 
+@pytest.mark.gate
 async def test_receiver_that_refuses_again_has_been_failing_since_then(store):
     inbox = Inbox()
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -91,6 +93,7 @@ async def test_receiver_that_refuses_again_has_been_failing_since_then(store):
             await here.wait(600)
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_refusals_are_counted_anew_after_another_response(store):
     inbox = Inbox(status=404)
@@ -156,6 +159,7 @@ async def test_cluster_that_recovers_and_is_lost_within_one_transaction_has_two_
         assert [incident.is_open for incident in await here.alerts.incidents()] == [True, False]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_late_recovery_does_not_end_the_next_alert_at_alertmanager(store):
     async with receiver() as there:
@@ -178,6 +182,7 @@ async def test_late_recovery_does_not_end_the_next_alert_at_alertmanager(store):
     assert alerts[-2]["endsAt"] < format_iso_time(here.clock.at)
 
 
+@pytest.mark.gate
 async def test_group_alert_that_was_given_up_returns_without_what_has_resolved(store):
     inbox = Inbox(status=404)
     async with alerting(store, Clock(), inbox.route()) as here:

@@ -38,6 +38,7 @@ def list_pages(story):
     return sorted({each.thread: (each.told_at - T0) / 1000 for each in notifications}.values())
 
 
+@pytest.mark.gate
 def test_further_znodes_page_less_and_less_often():
     story = fail_znodes(Story(pager().route()).regain("a"), range(0, 6000, 50))
     assert list_pages(story) == [0, 100, 250, 500, 1000, 2000, 3950, 5900]
@@ -63,6 +64,7 @@ def test_resolved_znodes_do_not_delay_further_ones():
     assert [second for second, kind in story.kinds if kind == "firing"] == [0, 40, 80, 120]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_texts_count_znodes_and_say_if_others_are_still_firing(store):
     chat = Inbox()
@@ -112,6 +114,7 @@ def test_outage_that_was_sent_once_is_still_escalated_and_repeated():
     assert story.kinds == [(0, "firing"), (300, "escalation"), (600, "repeat")]
 
 
+@pytest.mark.gate
 async def test_loss_has_only_arrived_when_the_message_that_stands_for_it_has(store):
     chat = Inbox(status=500)
     async with alerting(store, Clock(), replace(chat.route(on=ON_ALL), type="teams")) as services:
@@ -142,6 +145,7 @@ def test_only_a_pager_is_resolved_outside_its_hours(route, is_resolved):
     assert story.kinds == [(0, "firing"), (600, "resolved")][: 1 + is_resolved]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_flapping_warning_that_is_clear_is_worded_as_over(store):
     chat = Inbox()

@@ -21,6 +21,7 @@ async def there() -> AsyncIterator[Receiver]:
         yield one
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("differ", [True, False])
 async def test_messages_of_a_route_that_this_replica_lacks_are_kept(
     store: Store, there: Receiver, differ: bool
@@ -50,6 +51,7 @@ async def test_messages_of_a_route_that_this_replica_lacks_are_kept(
         assert (sent, states) == ([], {"new": DeliveryState.DROPPED})
 
 
+@pytest.mark.gate
 async def test_replica_that_takes_over_sends_new_alerts_before_it_checks_everything(
     store: Store, there: Receiver
 ) -> None:
@@ -67,6 +69,7 @@ async def test_replica_that_takes_over_sends_new_alerts_before_it_checks_everyth
         assert [hit.json()["data"]["route"] for hit in there.hits] == ["old", "old", "new"]
 
 
+@pytest.mark.gate
 async def test_replica_that_loses_its_lease_while_it_prepares_a_message_does_not_send_it(
     store: Store, there: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -45,6 +45,7 @@ def probe(here, verdict):
     here.bus.ensemble.latest = lambda _cluster: None
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize("evidence", ["refusals", "time"])
 async def test_confirmed_loss_is_sent_during_the_hold_but_not_the_next_lost_session(here, inbox, evidence):

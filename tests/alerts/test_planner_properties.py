@@ -88,7 +88,7 @@ def is_late(story: Story, incident: Incident, route: str) -> bool:
     return incident.resolved_at is not None and sent - incident.resolved_at > 10_000
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(max_examples=150, deadline=None)
 @given(st.lists(steps, max_size=25))
 @example([("lose", "b"), ("lose", "a"), ("regain", "a"), ("clock", 3_600_000)])
@@ -107,7 +107,7 @@ def test_resolved_notice_follows_firing_notice_without_duplicates(
             assert counted[DeliveryKind.REPEAT] <= counted[DeliveryKind.FLAPPING]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(max_examples=150, deadline=None)
 @given(st.lists(steps, max_size=25))
 def test_every_lasting_incident_is_notified_and_every_notified_one_resolved(taken: list[tuple[str, object]]) -> None:

@@ -31,6 +31,7 @@ async def separate_paths(here, watched):
     await here.rests()
 
 
+@pytest.mark.gate
 async def test_removed_cluster_is_closed_at_once_as_no_longer_watched(store):
     inbox = pager()
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -45,6 +46,7 @@ async def test_removed_cluster_is_closed_at_once_as_no_longer_watched(store):
     assert "The problem may still exist." in message["data"]["text"]
 
 
+@pytest.mark.gate
 async def test_removed_route_is_closed_and_notified_again_when_it_returns(store):
     inbox = pager()
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -78,6 +80,7 @@ async def test_renamed_route_keeps_its_incident_at_the_pager(store, restarts):
         assert not inbox.open_alerts
 
 
+@pytest.mark.gate
 async def test_new_receiver_of_a_route_is_reminded_and_both_hear_the_end(store):
     former, present = pager("former"), pager("present")
     async with alerting(store, Clock(), former.route()) as here:
@@ -90,6 +93,7 @@ async def test_new_receiver_of_a_route_is_reminded_and_both_hear_the_end(store):
         assert (former.open_clusters, present.open_clusters) == (set(), {"b"})
 
 
+@pytest.mark.gate
 async def test_pending_resolution_still_reaches_the_former_receiver(store):
     former = Inbox("former")
     async with alerting(store, Clock(), former.route()) as here:
@@ -118,6 +122,7 @@ async def test_lost_cluster_keeps_an_incident_when_its_sibling_moves(store, move
         assert not inbox.open_alerts
 
 
+@pytest.mark.gate
 async def test_shared_incident_is_closed_for_the_team_whose_cluster_is_removed(store):
     team_a, team_b = pager(), pager()
     routes = team_a.route("a", clusters=("a",)), team_b.route("b", clusters=("b",))
@@ -143,6 +148,7 @@ async def test_alertmanager_ends_only_the_alert_of_the_removed_path(store, kept,
     assert is_firing == {kept: True, removed: False}
 
 
+@pytest.mark.gate
 async def test_rotated_key_does_not_resolve_a_thread_with_other_lost_clusters(store):
     inbox, names = pager(), "abcdefghijkl"
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -158,6 +164,7 @@ async def test_rotated_key_does_not_resolve_a_thread_with_other_lost_clusters(st
         assert not inbox.open_alerts
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_error_in_the_reconciliation_stops_no_new_alert(store, monkeypatch):
     inbox = Inbox()
@@ -168,6 +175,7 @@ async def test_error_in_the_reconciliation_stops_no_new_alert(store, monkeypatch
         assert inbox.open_clusters == {"a"}
 
 
+@pytest.mark.gate
 async def test_route_that_is_renamed_during_a_restart_closes_what_had_resolved(store):
     inbox = pager()
     async with alerting(store, Clock(), inbox.route("old")) as here:

@@ -35,7 +35,7 @@ def test_refresh_repeats_the_last_notification_of_each_incident() -> None:
     assert extract_last_sent_incidents([], "am") == []
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_open_incidents_are_refreshed_and_resolved_ones_stay_resolved(store: Store) -> None:
     clock = Clock()
     async with receiver() as am:
@@ -60,6 +60,7 @@ async def test_open_incidents_are_refreshed_and_resolved_ones_stay_resolved(stor
     assert {alert["endsAt"] <= ended_at for alert in alerts[sent - 1 :]} == {True}
 
 
+@pytest.mark.gate
 async def test_end_is_not_refreshed_while_the_next_alert_may_have_arrived(store):
     """A warning has the same labels each time, and a receiver may have accepted what it seems to have refused."""
     async with receiver() as am:

@@ -31,6 +31,7 @@ def list_messages(there: Receiver, route_name: str) -> list[tuple[str, str]]:
     return messages
 
 
+@pytest.mark.gate
 async def test_new_route_hears_of_a_cluster_only_while_it_is_watched(store: Store, there: Receiver) -> None:
     """With several replicas or an unreachable Kubernetes, the incidents of other clusters stay open for a while."""
     clock = Clock(T0)

@@ -29,6 +29,7 @@ async def list_routes_of_deliveries(here):
     return [delivery.route.partition(" 2")[0] for delivery in reversed(await here.alerts.deliveries())]
 
 
+@pytest.mark.gate
 async def test_renamed_receiver_keeps_its_health_and_deliveries(store):
     inbox, other = Inbox(), Inbox("other")
     async with alerting(store, Clock(), inbox.route("old")) as here:
@@ -53,6 +54,7 @@ async def test_renamed_receiver_keeps_its_health_and_deliveries(store):
         assert other.request_count == 0
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_new_receiver_inherits_nothing_from_a_removed_one_with_its_name(store, restarts):
@@ -87,6 +89,7 @@ async def test_receiver_that_could_not_be_read_keeps_its_deliveries(store):
         assert await list_routes_of_deliveries(here) == ["ops"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_renames_neither_lose_nor_repeat_what_is_open_or_queued_at_a_pager(store):
     inbox, other = pager(), pager("other")
@@ -111,6 +114,7 @@ async def test_renames_neither_lose_nor_repeat_what_is_open_or_queued_at_a_pager
         assert not other.open_alerts
 
 
+@pytest.mark.gate
 async def test_removed_pager_is_closed_although_another_one_has_taken_its_name(store):
     removed, new = pager("removed"), pager("new")
     async with alerting(store, Clock(), removed.route()) as here:
@@ -126,6 +130,7 @@ async def test_removed_pager_is_closed_although_another_one_has_taken_its_name(s
         assert await list_routes_of_deliveries(here) == ["ops (until", "ops (until", "ops"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_pager_that_was_missing_during_a_restart_is_not_paged_again(store):
     inbox = pager()

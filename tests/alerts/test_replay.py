@@ -53,6 +53,7 @@ def test_silence_that_begins_after_the_last_event_continues_an_earlier_one():
     assert replay_first_messages([lost("a", at(100))], silences, until_s=1000) == [600]
 
 
+@pytest.mark.gate
 def test_each_event_only_checks_the_silences_of_its_time():
     starts_s = range(0, 200 * HOUR_S, HOUR_S)
     silences = [silence(start_s, start_s + 600, clusters=("other",)) for start_s in starts_s]

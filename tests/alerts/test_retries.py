@@ -43,7 +43,7 @@ async def tried_once(here: AlertingServices) -> Delivery:
     return one
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.extend([status(500), status(503), status(429), status(502), status(204)])
     async with alerting(store, clock, route(there, secret=b"key")) as here:
@@ -71,7 +71,7 @@ async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock
     assert all(hit.is_signed_with(b"key") for hit in there.hits)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_permanently_refused_delivery_is_retried_slowly_and_abandoned(
     store: Store, clock: Clock, there: Receiver
 ) -> None:
@@ -103,6 +103,7 @@ async def test_permanently_refused_delivery_is_retried_slowly_and_abandoned(
         assert here.alerts.delivery_stats.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
 
 
+@pytest.mark.gate
 async def test_delivery_is_abandoned_after_a_day(store: Store, clock: Clock, there: Receiver) -> None:
     there.otherwise = status(500)
     async with alerting(store, clock, route(there, repeat_interval_s=None)) as here:
@@ -113,6 +114,7 @@ async def test_delivery_is_abandoned_after_a_day(store: Store, clock: Clock, the
         assert (await here.tried(2)).state is DeliveryState.FAILED
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_retry_after_is_respected(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.append(status(429, Retry_After="600"))
@@ -127,6 +129,7 @@ async def test_retry_after_is_respected(store: Store, clock: Clock, there: Recei
         await here.tried(2)
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_small_clock_correction_does_not_delay_attempts(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.append(status(500))
@@ -137,6 +140,7 @@ async def test_small_clock_correction_does_not_delay_attempts(store: Store, cloc
         assert (await here.tried(2)).state is DeliveryState.SENT
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_clock_set_back_while_zkdash_was_stopped_does_not_delay_attempts(
     store: Store, clock: Clock, there: Receiver
@@ -149,7 +153,7 @@ async def test_clock_set_back_while_zkdash_was_stopped_does_not_delay_attempts(
         assert (await here.tried(1)).state is DeliveryState.SENT
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_result_saved_after_the_clock_was_set_back_does_not_delay_attempts(
     store: Store, clock: Clock, there: Receiver, monkeypatch: pytest.MonkeyPatch
@@ -173,6 +177,7 @@ async def is_locked(*_: object, **__: object) -> None:
     raise StoreUnavailable("database is locked")
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_retry_is_rescheduled_when_the_clock_is_set_back(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.append(status(500))
@@ -187,7 +192,7 @@ async def test_retry_is_rescheduled_when_the_clock_is_set_back(store: Store, clo
         assert (await here.tried(2)).state is DeliveryState.SENT
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_recovery_is_never_sent_before_its_loss(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.extend([status(500), status(500)])
     async with alerting(store, clock, route(there)) as here:
@@ -202,7 +207,7 @@ async def test_recovery_is_never_sent_before_its_loss(store: Store, clock: Clock
     assert [what for _, what in there.whats] == ["cluster.lost"] * 3 + ["cluster.recovered"]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_late_message_says_that_its_incident_is_over(store: Store, clock: Clock, there: Receiver) -> None:
     there.script.append(status(500))
     ops = route(there)
@@ -224,7 +229,7 @@ async def test_late_message_says_that_its_incident_is_over(store: Store, clock: 
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_recovered_receiver_gets_all_pending_messages_immediately(
     store: Store, clock: Clock, there: Receiver
 ) -> None:
@@ -259,7 +264,7 @@ async def test_receiver_answering_429_is_retried_only_after_its_delay(
         assert len(there.hits) == 3
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_pending_deliveries_survive_a_crash(store: Store, clock: Clock) -> None:
     port = free_port()
     async with alerting(store, clock, route(f"http://127.0.0.1:{port}/hook")) as here:
@@ -289,6 +294,7 @@ async def test_clock_set_back_a_day_does_not_delay_retries_a_day(store: Store, c
         assert (await here.tried(2)).state is DeliveryState.SENT
 
 
+@pytest.mark.gate
 async def test_pending_deliveries_of_removed_routes_are_dropped_with_a_reason(
     store: Store, clock: Clock, there: Receiver
 ) -> None:
@@ -305,7 +311,7 @@ async def test_pending_deliveries_of_removed_routes_are_dropped_with_a_reason(
         assert here.alerts.delivery_stats.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 1}
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_pending_deliveries_use_the_new_url_after_a_reload(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(f"http://127.0.0.1:{free_port()}/")) as here:

@@ -38,6 +38,7 @@ async def try_webhook(tmp_path, lines, respond=None):
     return result, hit
 
 
+@pytest.mark.gate
 async def test_template_gets_a_sample_that_is_marked_as_a_test(tmp_path):
     result, hit = await try_webhook(tmp_path, "time_zone = Asia/Tokyo\ntemplate = {{ [type, data] | tojson }}")
 

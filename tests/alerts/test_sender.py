@@ -78,6 +78,7 @@ async def test_notifier_that_raises_is_logged_and_tried_again(store, clock, capl
     assert logged(caplog, "Failed to send a notification.") == [{"route": "ops"}]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 @pytest.mark.parametrize(("late_s", "prefix"), [(9.999, "Critical"), (10, "Already resolved")])
 async def test_only_a_late_message_says_that_it_has_resolved(store, clock, late_s, prefix):
@@ -92,6 +93,7 @@ async def test_only_a_late_message_says_that_it_has_resolved(store, clock, late_
     assert inbox.titles == [f"{prefix}: a is unreachable", "Resolved: a is connected again"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_each_of_many_routes_gets_its_message(store, clock):
     inboxes = [Inbox(name) for name in ("one", "two", "three")]
@@ -120,6 +122,7 @@ async def test_nothing_is_sent_until_this_replica_may(store, clock):
     assert inbox.titles == ["Critical: a is unreachable"]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_failure_of_a_receiver_that_was_replaced_meanwhile_does_not_delay_the_new_one(store, clock):
     old, new = Inbox("old"), Inbox("new")

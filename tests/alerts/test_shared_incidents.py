@@ -210,7 +210,7 @@ def test_nothing_is_handed_over_to_other_servers_or_to_a_path_that_has_recovered
         assert [(each.cluster, each.is_unwatched) for each in tracker.changed_incidents.values()] == [("kafka", True)]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_a_path_that_remains_keeps_an_incident_when_the_other_one_is_removed(store: Store) -> None:
     clock = Clock(T0)
     async with receiver() as there, alerting(store, clock, route(there)) as services:
@@ -237,6 +237,7 @@ async def test_a_path_that_remains_keeps_an_incident_when_the_other_one_is_remov
     ]
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_each_route_hears_of_the_clusters_that_it_selects(store: Store) -> None:
     clock = Clock(T0)

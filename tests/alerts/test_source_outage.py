@@ -22,6 +22,7 @@ async def fail(here, *namespaces, for_s=30):
     await here.wait(for_s)
 
 
+@pytest.mark.gate
 async def test_each_lasting_failure_is_notified_once_and_resolved_at_pagers(store):
     chat, on_call, manager = Inbox(), pager(), pager()
     routes = chat.route("chat"), on_call.route("on-call"), manager.route("manager", on=frozenset({"none"}))
@@ -39,6 +40,7 @@ async def test_each_lasting_failure_is_notified_once_and_resolved_at_pagers(stor
         assert "secret" not in str(chat.messages)
 
 
+@pytest.mark.gate
 async def test_deleted_namespace_does_not_hide_the_next_failure(store):
     chat, on_call = Inbox(), pager()
     async with alerting(store, Clock(), chat.route("chat"), on_call.route("on-call")) as here:
@@ -49,6 +51,7 @@ async def test_deleted_namespace_does_not_hide_the_next_failure(store):
         assert (chat.titles, on_call.titles) == ([NOTICE, NOTICE], [NOTICE])
 
 
+@pytest.mark.gate
 async def test_notice_outlasts_an_outage_of_the_database_and_is_resolved_by_the_next_process(store):
     clock, on_call = Clock(), pager()
     async with alerting(store, clock, on_call.route()) as here:
@@ -66,6 +69,7 @@ async def test_notice_outlasts_an_outage_of_the_database_and_is_resolved_by_the_
         assert not on_call.open_alerts
 
 
+@pytest.mark.gate
 async def test_alerts_stay_open_only_for_clusters_that_kubernetes_may_have(store):
     inbox = Inbox()
     async with alerting(store, Clock(), inbox.route()) as here:
@@ -77,6 +81,7 @@ async def test_alerts_stay_open_only_for_clusters_that_kubernetes_may_have(store
         assert inbox.open_clusters == {"unread.zk"}
 
 
+@pytest.mark.gate
 async def test_chat_gets_the_end_of_a_notice_unless_an_earlier_process_sent_it(store):
     chat, webhook = Inbox(), Inbox()
     routes = replace(chat.route("chat"), type="teams"), webhook.route("webhook")
@@ -98,6 +103,7 @@ def use_saved(here, saved, *routes):
     here.alerts.recheck()
 
 
+@pytest.mark.gate
 async def test_damaged_saved_file_is_notified_but_a_section_that_was_taken_over_is_not(store):
     chat, on_call = Inbox(), pager()
     routes = chat.route("chat"), on_call.route("on-call")
@@ -119,6 +125,7 @@ async def test_damaged_saved_file_is_notified_but_a_section_that_was_taken_over_
         assert not on_call.open_alerts
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("saved", "ends"), [(Saved(damage="unreadable"), 1), (Saved(), 0)], ids=["damaged", "removed"])
 async def test_outage_and_its_receiver_outlast_a_start_with_a_damaged_saved_file(store, saved, ends):
     clock, inbox = Clock(), Inbox()

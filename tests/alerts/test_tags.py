@@ -75,6 +75,7 @@ def list_tags(inbox):
     return [incident["tags_by_cluster"] for message in inbox.messages for incident in message["data"]["incidents"]]
 
 
+@pytest.mark.gate
 async def test_open_alert_keeps_its_names_and_tags_in_every_message(store):
     hook = pager()
     route = hook.route(on=EVERYTHING, group_wait_s=0, repeat_interval_s=100)
@@ -126,6 +127,7 @@ async def test_flapping_alert_keeps_its_tags(store):
         assert tags_by_id.setdefault(alert["id"], alert["tags"]) == alert["tags"] != {"round": "none"}
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_routes_follow_a_tag_that_changes_during_an_alert(store):
     former, present, everything = pager("former"), pager("present"), pager("everything")
@@ -145,6 +147,7 @@ async def test_routes_follow_a_tag_that_changes_during_an_alert(store):
         assert not inbox.open_alerts
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_each_team_gets_only_its_own_tags_of_shared_servers(store):
     team_a, team_b, everything, boss = Inbox("a"), Inbox("b"), Inbox("everything"), Inbox("boss")
@@ -190,6 +193,7 @@ async def test_removed_cluster_is_closed_with_its_tags(store, removed, kept):
         assert all(tags == {team: {"team": team}} for tags in list_tags(inbox))
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_silence_follows_tags_but_outlasts_a_removed_cluster(store):
     hook = Inbox()

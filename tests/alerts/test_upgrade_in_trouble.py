@@ -77,6 +77,7 @@ def take_kinds(routes):
     return {name: sent for name, sent in kinds.items() if sent}
 
 
+@pytest.mark.gate
 async def test_upgrade_adds_and_loses_no_message_and_leaves_nothing_open(store_of_1_5):
     routes = create_routes()
     async with store_of_1_5.connect() as connection:

@@ -58,6 +58,7 @@ async def store_of_1_6(tmp_path):
     await store.close()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("outage_lasts", "retried"), [(True, list(RESULT_BY_HOOK)), (False, ["did-nothing", "refused", "unanswered"])]
 )

@@ -20,6 +20,8 @@ from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.store import Store, memory
 from zkdash.store.incidents import IncidentFilter
 
+pytestmark = pytest.mark.gate
+
 NOTICE = "Warning: zkdash can't record events"
 FAULTS = {"away": away, "full": failing_commits, "unconfirmed": partial(failing_commits, succeed_after_all=True)}
 

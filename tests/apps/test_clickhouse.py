@@ -35,6 +35,7 @@ def with_parents(znodes: tuple[Captured, ...]) -> tuple[Captured, ...]:
     return (*(Captured(path, b"", 0, 1, 0) for path in sorted(paths - there)), *znodes)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("paths", "named"),
     [

@@ -58,6 +58,7 @@ async def test_only_the_changed_part_is_decompressed(desk, monkeypatch, name: st
     assert [znode.path for znode in desk.status.unclear] == [path]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("name", "pattern"),
     [("helix", "/EXTERNALVIEW"), ("helix", "/IDEALSTATES/"), ("solr", "/live_nodes/"), ("solr", "/terms/")],

@@ -16,6 +16,7 @@ from zkdash.apps.standing import Phase
 from zkdash.common.spans import HOUR_MS
 
 
+@pytest.mark.gate
 @pytest.mark.long
 @pytest.mark.parametrize("name", [name for name in names() if name not in ("curator", "kazoo")])
 async def test_no_denied_subtree_causes_a_problem(desk: ApplicationDesk, name: str) -> None:
@@ -32,6 +33,7 @@ async def test_no_denied_subtree_causes_a_problem(desk: ApplicationDesk, name: s
         assert {status.application.key for status in desk.statuses} >= known_keys, path
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("is_denied", [True, False], ids=["denied", "undecodable"])
 async def test_problem_that_can_no_longer_be_read_does_not_resolve(desk: ApplicationDesk, is_denied: bool) -> None:
     desk.plant(tree("kafka"))
@@ -179,6 +181,7 @@ async def test_large_application_is_covered_in_parts(
     assert desk.history_of(UNAVAILABLE) == ["critical", "recovered"]
 
 
+@pytest.mark.gate
 async def test_problem_of_an_unread_part_is_no_evidence_that_it_lasts(desk: ApplicationDesk, monkeypatch) -> None:
     monkeypatch.setattr("zkdash.apps.reading.MAX_ZNODES", 400)
     desk.plant(tree("kafka"))

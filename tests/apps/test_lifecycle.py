@@ -73,6 +73,7 @@ async def test_leftover_that_is_started_again_gets_the_usual_delay(desk: Applica
     assert "is now monitored" in desk.timeline
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", ["asab", "flink", "discovery", "clickhouse", "hbase"])
 async def test_configured_application_without_znodes_is_missed(desk: ApplicationDesk, name: str) -> None:
     desk.configure(applications=((name, "/nowhere"),))
@@ -80,6 +81,7 @@ async def test_configured_application_without_znodes_is_missed(desk: Application
     assert (desk.status.phase, desk.history_of(MISSING)) == (Phase.MISSING, ["warning"])
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("may_name_paths", [True, False])
 @pytest.mark.parametrize("deleted", ["none", "/leader/latch", "/flink"])
 async def test_upgrade_mutes_no_application_that_is_alerting(
@@ -142,6 +144,7 @@ async def test_fewer_members_are_missed_by_name_across_a_restart(desk: Applicati
     assert desk.history_of(MISSING) == ["warning", "recovered"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("extra", [-1, 1], ids=["one too few", "one too many"])
 async def test_rolling_deploy_is_quiet(desk: ApplicationDesk, extra: int) -> None:
     run(desk, "web", *range(10))
@@ -154,6 +157,7 @@ async def test_rolling_deploy_is_quiet(desk: ApplicationDesk, extra: int) -> Non
     assert (desk.status.phase, desk.history_of(MISSING)) == (Phase.OK, [])
 
 
+@pytest.mark.gate
 async def test_member_that_keeps_restarting_hides_no_dead_one(desk: ApplicationDesk) -> None:
     run(desk, "web", 1, 2, 3)
     await desk.watch()
@@ -362,6 +366,7 @@ async def test_retiring_closes_alerts_while_the_cluster_is_lost_and_can_be_undon
     assert desk.history_of(UNAVAILABLE) == ["critical", "unwatched", "critical"]
 
 
+@pytest.mark.gate
 async def test_applications_with_aliases_are_told_apart(desk: ApplicationDesk) -> None:
     desk.may_name_paths = False
     desk.plant(tree("kafka"), "/a")

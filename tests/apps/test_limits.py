@@ -22,6 +22,7 @@ def resize(model: Any, name: str, size: int) -> Any:
     return replace(model, **{name: getattr(model, name)[:1] * size})
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("name", "items", "most"),
     [

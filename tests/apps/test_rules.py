@@ -329,7 +329,7 @@ def locks(*, held_since: int, at_least: bool, joined: int = 0) -> ClusterApplica
     return ClusterApplications((ApplicationStatus(application, 1, Locks(summary="1 lock", queues=(queue,))),), at=1)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_a_lock_that_is_held_for_too_long_is_an_incident_only_if_that_is_configured() -> None:
     judge, held = Judge(), locks(held_since=0, at_least=False)
     judge.watch(held, 7200)
@@ -345,7 +345,7 @@ def test_a_lock_that_is_held_for_too_long_is_an_incident_only_if_that_is_configu
     assert judge.said()[2:] == [("app-lock-held", "locks /", Cause.RESOLVED)]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_lock_age_is_unknown_after_a_restart() -> None:
     """zkdash sees only when a client began to wait for a lock, not when it got it."""
     judge = Judge()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC, datetime
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.network.http import OUR_FORM, request
@@ -33,6 +34,7 @@ def test_an_incident_is_acknowledged_without_javascript(site: ZkDashProcess, ope
     expect(page.locator("#acknowledged")).to_have_text("No")
 
 
+@pytest.mark.gate
 def test_silence_can_be_created_and_ended_by_keyboard(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/alerts/silences/new?clusters=nothing-*"))
     page.get_by_label("Reason").focus()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess
@@ -35,6 +36,7 @@ def test_page_shows_the_new_holder_of_a_lock(tree: Tree, zkdash: MakeProcess, pa
         expect(page.locator("#applications")).to_contain_text("1 lock")
 
 
+@pytest.mark.gate
 def test_durations_in_outdated_data_do_not_grow(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/glossary"))
     page.evaluate("""() => {

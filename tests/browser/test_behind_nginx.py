@@ -96,6 +96,7 @@ def test_pages_of_people_are_accessible_in_both_themes_on_a_phone(address: str, 
         assert violations(page, last_look=True) == {}, path
 
 
+@pytest.mark.gate
 def test_sign_in_behind_nginx_works_without_javascript(address: str, open_page: OpenPage) -> None:
     page = open_page(
         own=True, ignore_https_errors=True, java_script_enabled=False, viewport={"width": 360, "height": 800}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import Browser, Route
 
 from zkdash.web.core.scripts import bundle_modules
@@ -17,6 +18,7 @@ SOURCES = {
 }
 
 
+@pytest.mark.gate
 def test_modules_run_once_keep_their_urls_and_survive_errors_of_others(browser: Browser) -> None:
     files = bundle_modules(SOURCES) | {"": PAGE}
     requested, errors = [], []

@@ -97,6 +97,7 @@ async def test_keys_move_the_cursor_and_zoom(charted, tab):
     await expect(tab.get_by_role("group", name="Znodes")).to_be_focused(**WAITING)
 
 
+@pytest.mark.gate
 async def test_ticks_differ_if_the_znodes_hardly_do(charted, tab):
     await tab.add_init_script(RECORD_CANVAS_TEXTS)
     await tab.goto(str(charted.client.make_url(f"/clusters/steady/charts?metric=znode_count&{between()}")))

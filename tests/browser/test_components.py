@@ -202,6 +202,7 @@ def test_news_is_not_repeated_after_another_announcement(site: ZkDashProcess, op
     assert page.evaluate("window.said") == ["1 lost.", "Link copied"]
 
 
+@pytest.mark.gate
 def test_loading_indicator_appears_after_300_ms(gallery: Page) -> None:
     gallery.emulate_media(reduced_motion="no-preference")
     assert gallery.locator("#loading .waits").evaluate(SHOWN_AFTER) == ["hidden", "hidden", "visible"]

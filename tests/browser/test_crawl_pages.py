@@ -35,6 +35,7 @@ def test_search_by_keyboard_shows_results_and_a_short_url(site: ZkDashProcess, o
     expect(page.locator("#run")).not_to_have_attribute("data-phase", "running")
 
 
+@pytest.mark.gate
 def test_search_works_without_javascript(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(java_script_enabled=False)
     page.goto(site.url("/search?cluster=prod&name=logo"))

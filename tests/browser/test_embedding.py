@@ -105,6 +105,7 @@ def test_password_form_mentions_frames_only_in_one(wiki: Wiki, page: Page) -> No
     expect(page.get_by_text("is blocking cookies")).to_be_hidden()
 
 
+@pytest.mark.gate
 def test_frame_says_that_a_link_has_expired(wiki: Wiki, page: Page) -> None:
     expect(wiki.embed(page, f"/s/{'x' * 43}").locator("main")).to_contain_text("expired")
 

@@ -52,6 +52,7 @@ def expect_closed(page):
     expect(page).to_have_title("Link unavailable")
 
 
+@pytest.mark.gate
 def test_back_does_not_restore_a_revoked_page(dash, page):
     page.goto(dash.url(share(dash.port, "/")))
     page.goto(dash.url("/help"))

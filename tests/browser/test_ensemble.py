@@ -97,6 +97,7 @@ def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers(watched: ZkDashPr
     focus_is_seen(page)
 
 
+@pytest.mark.gate
 def test_six_charts_fill_the_screen_and_the_others_load_when_opened(watched: ZkDashProcess, page: Page) -> None:
     has_a_history(watched)
     page.set_viewport_size({"width": 1440, "height": 900})

@@ -88,6 +88,7 @@ def test_folded_cells_have_their_labels_on_a_phone(site: ZkDashProcess, same_pag
     assert port.evaluate("cell => getComputedStyle(cell, '::before').content") == '"Port"'
 
 
+@pytest.mark.gate
 def test_charts_without_data_say_so(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/clusters/gone/charts"))
     expect(same_page.get_by_role("main")).to_contain_text("No data")

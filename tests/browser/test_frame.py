@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.conftest import MakeProcess
@@ -98,6 +99,7 @@ def test_maintenance_is_planned_and_moved_from_the_menu_in_local_time(zkdash: Ma
     assert (silence["starts_at"][:16], silence["ends_at"][:16]) == (f"{day}T01:00", f"{day}T03:00")
 
 
+@pytest.mark.gate
 def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/clusters/prod/changes?operation=set"))  # without recording, only a filtered page has filters
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

@@ -29,7 +29,7 @@ def held(tree: Tree) -> str:
     return f"{tree.root}{tree.make('/held', b'first', ephemeral=True)}"
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_holder_tab_queries_servers_and_watchers_need_a_click(
     shared_dash: ZkDashProcess, page: Page, held: str, root_client: KazooClient
 ) -> None:

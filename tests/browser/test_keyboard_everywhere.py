@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser.keyboard import focus_is_seen, keys, step_to, tab_to
@@ -151,6 +152,7 @@ def test_two_subtrees_are_compared_and_znodes_are_searched(site: ZkDashProcess, 
     step_to(same_page, ".hit__path")
 
 
+@pytest.mark.gate
 def test_the_timeline_is_filtered_and_times_are_shown_in_utc(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/timeline?view=events"))
     tab_to(same_page, "LOST")

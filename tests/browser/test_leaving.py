@@ -51,6 +51,7 @@ def test_sign_out_reaches_another_origin(site: ZkDashProcess, elsewhere: str, op
     expect(page).to_have_url(elsewhere)
 
 
+@pytest.mark.gate
 def test_admin_removes_a_person_and_keeps_their_view(site: ZkDashProcess, open_page: OpenPage) -> None:
     form = urlencode(team_form("prod")).encode()
     request(site.port, "POST", "/shares", headers=OUR_FORM | {"X-Forwarded-User": "leo"}, body=form)

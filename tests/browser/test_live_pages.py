@@ -249,6 +249,7 @@ def test_page_is_not_live_while_only_the_websocket_of_its_znode_is_behind(
     expect(page.locator("#live")).to_have_text("not live: 30 min old")
 
 
+@pytest.mark.gate
 def test_page_whose_content_is_not_updated_does_not_say_live(site: ZkDashProcess, page: Page) -> None:
     open_live(page, site, "/alerts/history")
     expect(page.locator("#live")).to_have_text(re.compile(r"^as of \d\d:\d\d:\d\d$"))

@@ -139,6 +139,7 @@ def test_copying_a_shortened_name_copies_all_of_it(
         assert page.evaluate("navigator.clipboard.readText()") == whole, width
 
 
+@pytest.mark.gate
 def test_shortened_link_is_named_in_full_and_shows_all_of_it_when_hovered(site: ZkDashProcess, page: Page) -> None:
     page.set_viewport_size({"width": 360, "height": 900})
     page.goto(site.url("/clusters/far"))

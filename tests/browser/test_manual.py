@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.processes.zkdash_process import ZkDashProcess
 
 
+@pytest.mark.gate
 def test_links_of_the_contents_are_large_enough_for_a_finger(site: ZkDashProcess, page: Page) -> None:
     page.set_viewport_size({"width": 390, "height": 844})
     page.goto(site.url("/help"))

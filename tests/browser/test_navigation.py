@@ -80,6 +80,7 @@ def test_arrow_and_enter_open_no_result_of_the_previous_query(site: ZkDashProces
     expect(page).to_have_url(site.url("/clusters/prod"))
 
 
+@pytest.mark.gate
 def test_early_arrow_selects_the_first_result_when_it_arrives(site: ZkDashProcess, page: Page) -> None:
     (request,) = type_ahead_of_the_results(site, page, "prod")
     page.keyboard.press("ArrowDown")

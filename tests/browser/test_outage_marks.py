@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from playwright.async_api import async_playwright, expect
 
 from tests.browser.conftest import ARGUMENTS
@@ -15,6 +16,7 @@ from tests.support.website.site import running_site
 PAGE = "/timeline/outages/1"
 
 
+@pytest.mark.gate
 async def test_operator_marks_an_outage_by_keyboard_and_open_pages_follow(tmp_path: Path) -> None:
     async with running_site(tmp_path) as site, async_playwright() as playwright:
         await record_past_outage(site, "orders")

@@ -77,6 +77,7 @@ def test_it_is_accessible_and_fits_every_width(many: ZkDashProcess, page: Page) 
         fits(page, width)
 
 
+@pytest.mark.gate
 def test_a_phone_shows_the_problem_below_one_bar(many: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(viewport={"width": 390, "height": 844}, has_touch=True, is_mobile=True)
     page.goto(many.url("/"))

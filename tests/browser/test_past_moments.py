@@ -41,7 +41,7 @@ cluster = prod
     return process
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_deleted_subtree_is_found_and_compared_with_the_live_cluster(dash: ZkDashProcess, page: Page) -> None:
     page.goto(dash.url("/files"))
     page.get_by_role("link", name="backup").click()

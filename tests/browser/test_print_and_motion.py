@@ -71,6 +71,7 @@ def test_state_change_is_animated_unless_reduced_motion_is_preferred(site: ZkDas
     assert (animations["no-preference"] > 0, animations["reduce"]) == (True, 0)
 
 
+@pytest.mark.gate
 def test_cluster_states_stay_distinguishable_with_forced_colours(site: ZkDashProcess, same_page: Page) -> None:
     same_page.emulate_media(forced_colors="active")
     try:

@@ -199,6 +199,7 @@ def test_go_to_says_that_the_session_has_expired(front: Front, page: Page) -> No
     expect(page.locator("#go-hits")).to_have_attribute("data-reason", "Your session has expired.")
 
 
+@pytest.mark.gate
 def test_charts_say_that_a_proxy_responded(front: Front, page: Page) -> None:
     page.route("**/series.json?*", lambda route: route.fulfill(body="<h1>Sign in</h1>", content_type="text/html"))
     page.goto(f"{front.address}/clusters/prod/charts")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.support.fakes.webhook import HookSink
@@ -40,6 +41,7 @@ def test_cluster_and_receiver_are_added_with_the_reload_button(zkdash, zookeeper
         dash.wait_for(lambda: hook.hits, 0, "the test notification")
 
 
+@pytest.mark.gate
 def test_only_admins_see_an_edit_and_undoing_it_ends_the_notice(zkdash):
     config = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:ops]\nusers = *\nrole = operator\n"
     config += "[grant:admins]\nusers = ada\nrole = admin\n"

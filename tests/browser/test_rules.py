@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.processes.zkdash_process import ZkDashProcess
 
 
+@pytest.mark.gate
 def test_anchors_unfold_and_filters_narrow(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/alerts/rules#rule-heap"))
     expect(page.locator("#rule-heap").get_by_role("link", name="Alert history")).to_be_in_viewport()

@@ -66,6 +66,7 @@ def test_plain_form_is_sent_once_and_again_after_going_back(site: ZkDashProcess,
         page.go_back()
 
 
+@pytest.mark.gate
 def test_form_works_again_after_loading_was_stopped(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(SILENCE_FORM))
     delay_responses(page)

@@ -83,6 +83,7 @@ def test_only_new_links_to_a_directory_have_whole_values(shared_dash: ZkDashProc
     assert "last=line" not in old_page
 
 
+@pytest.mark.gate
 def test_shared_holder_tab_does_not_wait(shared_dash: ZkDashProcess, tree: Tree, page: Page) -> None:
     tree.make("/lock", ephemeral=True)
     link = share(shared_dash.port, f"/clusters/prod/znodes{tree.root}/lock?tab=holder")

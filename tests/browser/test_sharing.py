@@ -123,6 +123,7 @@ def test_link_is_copied_from_the_dialog_without_https(site, open_page):
     assert page.evaluate("realClipboard.readText()") == link
 
 
+@pytest.mark.gate
 def test_shared_znode_shows_no_other_znodes(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(share(site, "/clusters/prod/znodes/apps/shop/config")))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

@@ -177,6 +177,7 @@ async def test_open_outage_equals_a_reload_after_the_recovery(
         await until(equals_reload)
 
 
+@pytest.mark.gate
 async def test_ages_go_on_counting_while_zkdash_does_not_answer(async_browser: Browser, tmp_path: Path) -> None:
     async with site_with_page(async_browser, tmp_path, "a") as (site, page):
         await page.clock.install()

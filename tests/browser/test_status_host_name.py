@@ -131,6 +131,7 @@ def test_nothing_else_is_reachable(host: StatusHost) -> None:
     assert host.get(f"{base}/s/token/../../status/shop/status.json").json()["title"] == "shop"
 
 
+@pytest.mark.gate
 def test_visitor_cannot_open_a_private_page_by_naming_a_user(host: StatusHost) -> None:
     zkdash, path = host.zkdash, f"{host.base_path}/status/shop/status.json"
     config = zkdash.config_file.read_text()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
@@ -30,6 +31,7 @@ def test_pointer_shows_the_details_of_a_day(site: ZkDashProcess, page: Page) -> 
     expect(page.locator("#day-tip")).to_be_hidden()
 
 
+@pytest.mark.gate
 def test_keyboard_and_screen_readers_reach_the_days(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/status/house"))
     bars = page.get_by_role("group", name="Daily uptime of Production")

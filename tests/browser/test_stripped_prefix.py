@@ -52,6 +52,7 @@ def test_sign_in_and_live_pages_work_with_public_url(tmp_path: Path, page: Page)
         expect(page.locator("#live")).to_have_attribute("data-state", "live")
 
 
+@pytest.mark.gate
 def test_pages_and_the_api_still_work_without_the_proxy(tmp_path: Path, page: Page) -> None:
     with behind_stripping_nginx(tmp_path, PUBLIC_URL) as (_, process):
         assert process.cluster("prod")["name"] == "prod"

@@ -139,7 +139,7 @@ def follow_every_kind_of_link(page, link):
     return {route for route, *_ in kinds}
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_reader_gets_charts_and_sees_a_loss_live(own_dash, link, open_page):
     url = create_in_dialog(open_page(own=True), own_dash)
     page = open_page(own=True, reduced_motion="reduce")

@@ -6,6 +6,7 @@ import asyncio
 import re
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess
@@ -53,6 +54,7 @@ def test_timeline_is_filtered_in_place_and_zoomed_by_dragging_and_by_keys(site: 
     expect(page).to_have_url(filtered)
 
 
+@pytest.mark.gate
 def test_uptime_puts_the_month_and_the_readers_zone_into_the_url(site: ZkDashProcess, page: Page) -> None:
     page.context.new_cdp_session(page).send("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Tokyo"})
     page.goto(site.url("/timeline"))

@@ -130,6 +130,7 @@ def test_back_from_another_page_keeps_the_open_branches(topics, page):
     expect(get_row(page, "inner")).to_be_visible()
 
 
+@pytest.mark.gate
 def test_deleted_rows_do_not_pile_up(topics, page, client):
     transaction = client.transaction()
     for number in range(100):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.conftest import MakeProcess, OpenPage
@@ -60,6 +61,7 @@ def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProces
     assert violations(page) == {}
 
 
+@pytest.mark.gate
 def test_wall_warns_if_the_screen_may_turn_off(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(own=True)
     refused = "{request: () => Promise.reject(new Error('no'))}"

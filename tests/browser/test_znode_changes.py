@@ -93,7 +93,7 @@ def test_znode_that_gets_its_first_child_can_be_expanded(
     expect(row).not_to_have_attribute("aria-expanded", "true")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_every_expanded_branch_is_live_and_survives_back(
     shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
 ) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
@@ -45,6 +46,7 @@ def test_copy_button_copies_all_of_the_data(site: ZkDashProcess, open_page: Open
     assert page.evaluate("navigator.clipboard.readText()").startswith("00000000  7b")
 
 
+@pytest.mark.gate
 def test_second_copy_is_confirmed_as_long_as_the_first(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(own=True, permissions=["clipboard-write"])
     page.clock.install(time="2026-11-03T11:00Z")

@@ -54,6 +54,7 @@ def test_dialog_replaces_the_menu_and_returns_the_focus(
         expect(page.get_by_role("button", name="More actions")).to_be_focused()
 
 
+@pytest.mark.gate
 def test_operator_saves_a_view_from_the_bar_and_not_in_share(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(ZNODE))
     expect(page.get_by_role("link", name="Save this view")).to_be_visible()

@@ -19,7 +19,8 @@ COPIED += tuple(f"tests/support/{name}.py" for name in ("suites", "starts", "sto
 RECORD = f"../cache/zkdash/tests-{sys.implementation.cache_tag}.sqlite"
 FILES = {
     ".gitignore": "__pycache__/\n.pytest_cache/",
-    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\nmarkers =\n long\n realtime\n alone\n process",
+    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\n"
+    "markers =\n long\n realtime\n alone\n process\n gate\n main_way",
     "zkdash/__init__.py": "",
     "zkdash/words.py": 'def greet(): return "hello"\ndef part(): return "bye"\ndef thank(): return "thanks"',
     "zkdash/web/core/rendering.py": """
@@ -56,6 +57,15 @@ def test_killed_process():
     assert subprocess.run([sys.executable, "-c", code], capture_output=True).stdout == b"bye\\n"
 """,
 }
+GATE_TESTS = """
+import pytest
+pytestmark = pytest.mark.gate
+def test_promise(): pass
+@pytest.mark.main_way
+def test_quick_promise(): pass
+@pytest.mark.realtime
+def test_timed_promise(): pass
+"""
 TIMED_TESTS = """
 import pytest
 from tests.support.stopwatch import assert_faster
@@ -82,7 +92,13 @@ class Repository:
                 shutil.copy(Path(ROOT, name), folder / name)
         for name, content in FILES.items():
             self.write(name, content)
-        subprocess.run(["git", "init", "--quiet"], cwd=folder, check=True)
+        subprocess.run(["git", "init", "--quiet", "--initial-branch=main"], cwd=folder, check=True)
+        self.commit()
+
+    def commit(self):
+        """Commit what is staged."""
+        author = ["-c", "user.name=Test", "-c", "user.email=test@example.com"]
+        self.run("git", *author, "commit", "--allow-empty", "--message=Work").check_returncode()
 
     def write(self, name: str, content: str) -> None:
         (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -127,6 +143,46 @@ def test_only_tests_that_use_a_change_run_until_they_pass(repository):
     failures["killed_process"] = "FAILED"
     assert repository.test("changed") == failures | {"first_user_of_fixture": "PASSED"}
     assert repository.test("changed") == failures
+
+
+def test_without_a_record_only_tests_that_name_a_change_run(repository):
+    repository.write("tests/notes/test_notes.py", "import pytest\n@pytest.mark.long\ndef test_notes(): pass")
+    repository.run("git", "add", ".")
+    repository.commit()
+    result = repository.run(".ci/test", sys.prefix, "changed", "0")
+    assert (result.returncode, read_outcomes(result.stdout)) == (0, {})
+    assert "0 of these tests run now, and 8 are left out" in result.stdout
+
+    repository.write("templates/notes/list.html", "<ul>")
+    repository.run("git", "add", ".")
+    repository.commit()
+    assert repository.test("changed") == {}
+    result = repository.run(".ci/test", sys.prefix, "changed", "0", "--since=HEAD~")
+    assert read_outcomes(result.stdout) == {"notes": "PASSED"}
+
+    result = repository.run(".ci/test", sys.prefix, "changed", "0", "--since=mian")
+    assert result.returncode == 1
+    assert 'Commit "mian" not found' in result.stderr
+
+
+def test_tests_that_do_not_fit_into_the_time_are_named_and_run_next(repository):
+    many = "import pytest\n@pytest.mark.realtime\n@pytest.mark.parametrize('n', range(500))\ndef test_many(n): pass"
+    repository.write("tests/test_many.py", many)
+
+    first, second = (repository.run(".ci/test", sys.prefix, "changed", "0").stdout for _ in range(2))
+
+    ran = [name for name in read_outcomes(first) if name.startswith("many")]
+    assert 0 < len(ran) < 500
+    assert f"{500 - len(ran)} in tests/test_many.py" in first
+    assert next(iter(read_outcomes(second))) == f"many[{len(ran)}]"
+
+
+@pytest.mark.gate
+def test_gate_has_the_marked_tests_that_make_test_leaves_out(repository):
+    repository.write("tests/test_promise.py", GATE_TESTS)
+    assert repository.test("gate").keys() == {"promise"}
+    assert repository.test("main").keys() & {"promise", "quick_promise", "timed_promise"} == {"quick_promise"}
+    assert repository.test("long").keys() == {"promise", "timed_promise", "killed_process"}
 
 
 def refuse_git(repository):

@@ -78,7 +78,7 @@ def test_forgotten_configuration_file_is_named(
     assert "zkdash alerts replay" in capsys.readouterr().out
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_replay_lists_past_notifications_while_zkdash_runs(
     conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -105,6 +105,7 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
     assert lines[2:] == ["good: 0 notifications from 0 events", "bad: 0 notifications from 0 events"]
 
 
+@pytest.mark.gate
 async def test_replay_has_one_message_for_clusters_on_the_same_servers(
     conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -128,6 +129,7 @@ async def test_replay_has_one_message_for_clusters_on_the_same_servers(
     assert capsys.readouterr().out.splitlines()[0].endswith("good  firing: jobs lost")
 
 
+@pytest.mark.gate
 async def test_replay_selects_by_tags(conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     tags = Configured(tmp_path).file(
         "[zookeeper:jobs]\nservers = zk2:2181\ntags = team=a\n[alert:good]\nclusters = team=a", "tags.conf"

@@ -238,6 +238,7 @@ async def test_backup_replaces_no_part_of_a_database_in_use(url: str, tmp_path: 
         await store.close()
 
 
+@pytest.mark.gate
 async def test_backup_runs_with_a_lower_priority(url, tmp_path):
     store = Store(url)
     await store.open()

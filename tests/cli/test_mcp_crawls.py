@@ -68,6 +68,7 @@ async def test_results_are_kept_if_the_time_is_up(monkeypatch: pytest.MonkeyPatc
     assert "Not finished" in answer["notes"][0]
 
 
+@pytest.mark.gate
 async def test_long_diff_leaves_room_for_other_differences() -> None:
     changed = {"path": "/a", "what": "changed", "data": {"kind": "text", "lines": ["+" * 500] * 200, "note": ""}}
     answer = await collect(changed, {"path": "/b", "what": "added"}, end())
@@ -76,6 +77,7 @@ async def test_long_diff_leaves_room_for_other_differences() -> None:
     assert "too long" in answer["results"][0]["data"]["note"]
 
 
+@pytest.mark.gate
 async def test_failed_cluster_is_listed_among_thousands() -> None:
     failed = CRAWL | {"cluster": "far", "phase": "failed"}
     answer = await collect(end(phase="failed", clusters=[*[CRAWL] * 1999, failed]))

@@ -109,6 +109,7 @@ def test_each_column_has_a_type_that_can_be_moved():
     assert all(_choose_converter(column) for table in schema.metadata.tables.values() for column in table.c)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("release", [*RELEASED, "current"])
 def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("uuid.uuid4", lambda: "drawn by a migration")
@@ -158,6 +159,7 @@ def test_no_id_is_used_twice_even_if_its_row_was_deleted(target, backup):
     assert target.fetch(*queries) == [[(1,)]] + [[(2**40 + 1,)]] * len(tables)
 
 
+@pytest.mark.gate
 def test_values_that_postgresql_refuses_are_adjusted_and_reported(target, backup, capsys):
     random_path = "/" + random.Random(1).randbytes(3000).hex()
     compressible_path = "/a" * 3000

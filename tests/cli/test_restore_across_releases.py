@@ -58,6 +58,7 @@ def database(postgresql, tmp_path):
     return Database(postgresql, tmp_path)
 
 
+@pytest.mark.gate
 def test_older_dump_is_restored_twice_and_nothing_is_dropped(database, tmp_path):
     asyncio.run(load_recorded_store("1.2.0", database.url, tmp_path))
     database.sql("TRUNCATE runs CASCADE; INSERT INTO runs (started_at, alive_at) VALUES (1, 1)")

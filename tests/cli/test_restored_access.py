@@ -76,6 +76,7 @@ def restore(backup: Path, database: Path) -> None:
     assert main(["restore", str(backup), "--store", f"sqlite:///{database}"]) == 0
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("runs_are_pruned", [False, True])
 def test_revocations_and_lost_groups_are_kept(
     database: Path, runs_are_pruned: bool, capsys: pytest.CaptureFixture[str]
@@ -114,6 +115,7 @@ def test_token_that_was_reassigned_keeps_the_groups_of_its_owner_in_the_backup(d
     assert execute(database, "SELECT who, groups FROM tokens") == [("ada", '["admins"]')]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("replaced", ["missing", "empty", "damaged", "new", "new and started"])
 def test_what_works_again_is_listed_if_the_replaced_database_cannot_tell(
     database: Path, replaced: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -176,6 +178,7 @@ def test_undoing_a_restore_brings_back_newer_credentials_but_not_those_revoked_s
     assert find_valid(database) == ["new"] * 3
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("released", RELEASED_STORES, ids=lambda path: path.parent.name)
 def test_backup_of_a_release_is_restored_with_later_revocations(released: Path, tmp_path: Path) -> None:
     backup = tmp_path / "backup"
@@ -214,6 +217,7 @@ def find_muting(path: Path, at: int) -> list[str]:
     return [reason for (reason,) in execute(path, f"SELECT reason FROM silences WHERE {is_active} ORDER BY id")]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("ends_at", [FUTURE, None], ids=["once", "recurring"])
 @pytest.mark.parametrize(
     ("change", "mutes_before"),
@@ -281,6 +285,7 @@ def test_end_of_another_silence_with_the_same_id_is_not_taken_over(database):
     assert find_muting(database, 50) == ["needed"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("replaced", ["missing", "damaged", "new", "damaged table"])
 def test_silences_are_listed_if_the_replaced_database_cannot_tell(database, replaced, tmp_path, capsys):
     add_maintenance(database, "unknown")
@@ -306,6 +311,7 @@ def test_silences_are_listed_if_the_replaced_database_cannot_tell(database, repl
     assert capsys.readouterr().out.endswith(f'{MUTE_AGAIN}  maintenance "unknown"\nStart zkdash now.\n')
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("released", RELEASED_STORES, ids=lambda path: path.parent.name)
 def test_silence_in_the_backup_of_a_release_stays_shortened(released, tmp_path, capsys):
     backup = tmp_path / "backup"

@@ -125,6 +125,7 @@ def list_roles(config: Config) -> dict[str, set[str]]:
     return users_by_role
 
 
+@pytest.mark.gate
 def test_first_run_turns_on_sign_in_https_and_saving(machine):
     assert f"2. Sign in at {URL}" in machine.set_up()
     machine.run("user", "add", "bob")
@@ -184,6 +185,7 @@ def test_helm_is_sent_to_its_values(machine):
     assert "/help/kubernetes#set-up-sign-in" in machine.run("setup", "ada", "--url", URL, code=1)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("url", "doubt"),
     [
@@ -228,6 +230,7 @@ def test_image_does_not_guess_its_url():
         setup_address.choose_url(WebConfig(), is_image=True)
 
 
+@pytest.mark.gate
 def test_second_run_keeps_what_is_there(machine):
     machine.set_up()
     machine.run("user", "add", "Bob", "--groups", "ops")
@@ -252,6 +255,7 @@ def test_file_with_the_certificates_of_two_installations_accepts_both(tmp_path):
     subprocess.run(["openssl", "verify", "-CAfile", tmp_path / "both", pairs[0][0], pairs[1][0]], check=True)
 
 
+@pytest.mark.gate
 def test_certificate_follows_the_url_and_is_renewed_with_the_same_key(machine, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(setup_certificate, "LIFETIME", timedelta(hours=25))
@@ -279,6 +283,7 @@ def test_certificate_that_somebody_put_there_stays(machine, monkeypatch):
     assert machine.certificate.read_text() == certificate
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("failing_write", ["key", "crt", "users", "sign-in", "store", "saved"])
 def test_interrupted_run_leaves_a_zkdash_that_starts_and_a_second_one_completes(machine, monkeypatch, failing_write):
     machine.conf.write_text("[zookeeper:prod]\nservers = zk1\n")
@@ -305,6 +310,7 @@ def test_interrupted_run_leaves_a_zkdash_that_starts_and_a_second_one_completes(
     assert machine.sql("SELECT made_by FROM shares") == [("ada",)]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("conf", "arguments", "is_taken_over"),
     [
@@ -333,6 +339,7 @@ def test_links_change_hands_at_the_next_start(machine, conf, arguments, is_taken
     assert "Restart" not in machine.run("setup", "ada")
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
@@ -354,6 +361,7 @@ def test_damaged_file_stops_the_start(machine, old, new, message):
     assert message in machine.run("user", "list", code=1)
 
 
+@pytest.mark.gate
 def test_deleted_file_stops_a_reload_and_the_start_until_setup_runs_again(machine):
     machine.conf.write_text(IMAGE)
     machine.set_up()
@@ -394,6 +402,7 @@ def test_own_sign_in_replaces_the_file_with_a_warning(machine):
     assert machine.load(last_valid=running).warnings == ()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("listen", "warning_count"), [("0.0.0.0:9000", 0), ("[::]:9000 ssl", 0), ("9000", 1)])
 def test_listen_on_the_command_line_keeps_https(machine, listen, warning_count):
     machine.set_up()
@@ -427,6 +436,7 @@ def test_empty_sign_in_file_is_written_anew_but_a_directory_is_an_error(tmp_path
         read_sections(tmp_path)
 
 
+@pytest.mark.gate
 def test_store_needs_sign_in_until_the_setup_is_undone(machine):
     machine.start()
     assert not machine.needs_sign_in
@@ -513,6 +523,7 @@ def test_only_root_acts_as_another_user_and_the_directory_may_be_missing(tmp_pat
 # Roles
 
 
+@pytest.mark.gate
 def test_role_ends_with_its_user_and_outlasts_other_changes(machine):
     machine.set_up()
     machine.run("setup", "bob")
@@ -531,6 +542,7 @@ def test_role_ends_with_its_user_and_outlasts_other_changes(machine):
     assert "nobody is an admin: run zkdash user role NAME admin" in warning
 
 
+@pytest.mark.gate
 def test_admins_whom_the_sign_in_file_names_pass_their_role_to_nobody(machine):
     machine.set_up()
     machine.run("user", "add", "eve")
@@ -549,6 +561,7 @@ def test_admins_whom_the_sign_in_file_names_pass_their_role_to_nobody(machine):
     assert [grant.name for grant in config.access.grants if grant.unmask] == ["setup-admins"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "command", [("user", "add", "fay"), ("user", "password", "ada"), ("setup", "fay"), ("setup", "bob")]
 )
@@ -587,6 +600,7 @@ def test_backup_brings_sign_in_to_a_database_of_another_name(machine, tmp_path_f
     assert b"PRIVATE KEY" not in (folder / "other.db").read_bytes()
 
 
+@pytest.mark.gate
 def test_restore_keeps_newer_files_and_replaces_older_or_empty_ones(machine, tmp_path_factory):
     old, new, saved = (machine.folder / name for name in ("old", "new", "zkdash.saved.ini"))
     standby = ("--store", f"sqlite:///{tmp_path_factory.mktemp('standby')}/zkdash.sqlite")

@@ -84,8 +84,8 @@ def test_all_decoders_together_stay_within_half_of_the_charts_limit(enter_cgroup
     assert run_limited(operator.add, 1, 2) == 3
 
 
+@pytest.mark.gate
 @ONLY_ON_LINUX
-@pytest.mark.slow
 async def test_znode_that_is_too_large_for_the_container_says_so_and_others_are_shown(enter_cgroup, monkeypatch):
     monkeypatch.setattr(worker, "MIN_DATA_BYTES", 0)
     enter_cgroup("0::/\n", version_2(".", 400 * MIB))

@@ -25,6 +25,7 @@ def test_entry_point_names_a_module_or_its_value(tmp_path, target):
         assert plugins.get_loaded(NOTIFIERS)["pigeon"].name == "pigeon"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("name", "source", "error"),
     [

@@ -160,12 +160,14 @@ def company(tmp_path, monkeypatch):
     return company
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("client", CLIENTS)
 async def test_company_ca_is_trusted_besides_those_of_the_system(company, client):
     assert await company.reaches(client, company.server), company.error
     assert await company.reaches(client, company.issue("public", company.system_ca, "127.0.0.1")), company.error
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("client", CLIENTS)
 async def test_chain_dates_and_host_name_are_verified(company, client):
     for server, step in (
@@ -196,6 +198,7 @@ async def test_code_and_text_of_an_error_show_the_same_problem(company):
         assert classify_certificate_error(raised.value) is classify_certificate_error(str(raised.value)) is problem
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("client", WITH_CA_OPTION)
 async def test_ca_option_replaces_all_other_authorities_and_may_be_an_intermediate(company, client):
     ca = company.issue("intermediate", company.other_ca)
@@ -211,6 +214,7 @@ async def test_ca_option_replaces_all_other_authorities_and_may_be_an_intermedia
         assert split_next_step(company.error)[1] is NextStep.CORRECT_CA
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("client", ROUTES)
 async def test_ca_of_one_route_does_not_apply_to_another(company, client):
     attempts = [company.reaches(client, company.other_server, ca) for ca in (company.other_ca, None) * 2]

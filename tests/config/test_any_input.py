@@ -51,7 +51,7 @@ def is_fine_or_said_plainly(found: Config | tuple[ConfigProblem, ...]) -> bool:
     return isinstance(found, Config) or (len(found) > 0 and all(str(one).isprintable() for one in found))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(lines=LINES, arguments=st.lists(st.text(max_size=12), max_size=2), servers=st.none() | st.text(max_size=8))
 def test_any_text_is_loaded_or_raises_config_error(
@@ -62,7 +62,7 @@ def test_any_text_is_loaded_or_raises_config_error(
     assert is_fine_or_said_plainly(outcome(path, *arguments, servers=servers))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(junk=st.binary(max_size=300))
 def test_any_bytes_are_loaded_or_raise_config_error(tmp_path: Path, junk: bytes) -> None:

@@ -47,6 +47,7 @@ def context_of(config):
     return config.web.ssl_context or create_tls_context(config.clusters[1].tls)
 
 
+@pytest.mark.gate
 @EVERY_USE
 async def test_expired_certificate_does_not_replace_a_valid_one(running, section):
     issue(running, -1, 100)

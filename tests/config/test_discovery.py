@@ -81,6 +81,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[NameServer]:
     server.stop()
 
 
+@pytest.mark.gate
 def test_servers_from_dns_are_kept_while_dns_returns_none(configured: Configured, server: NameServer) -> None:
     file, answers = configured.file(CLUSTER), Answers()
 

@@ -46,6 +46,7 @@ def load(tmp_path):
     return load
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("fields", "masked", "readable"),
     [
@@ -93,6 +94,7 @@ def test_own_fields_add_to_the_usual_ones_unless_they_are_an_edited_copy(load, f
     assert effect.config.warnings == ()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("paths", "masked", "readable"),
     [

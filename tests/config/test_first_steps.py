@@ -61,7 +61,7 @@ def test_second_step_notifies_a_chat(configured: Configured) -> None:
     assert config.warnings == ()
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.slow
 def test_third_step_lets_a_colleague_look(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     commands = [f"zkdash user add {name} -c zkdash.conf" for name in ("ada", "bob")]

@@ -63,7 +63,7 @@ def reading(tmp_path: Path, api: KubernetesApi, monkeypatch: pytest.MonkeyPatch)
     return Reading(tmp_path, api)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "clusters"),
@@ -373,6 +373,7 @@ def test_hanging_namespace_does_not_stop_the_others(reading: Reading, monkeypatc
 # Names in the saved list
 
 
+@pytest.mark.gate
 def test_cluster_is_recognized_after_a_restart_without_any_of_its_services(reading: Reading) -> None:
     pods = {"app": "zk"}
     headless = service("zk-hs", {"client": 2181}, selector=pods, headless=True)
@@ -412,6 +413,7 @@ def tags_by_cluster(config: Config) -> dict[str, dict[str, str]]:
     return {cluster.name: dict(cluster.tags) for cluster in config.clusters}
 
 
+@pytest.mark.gate
 def test_labels_of_the_resource_win_and_then_those_of_the_client_service(reading: Reading) -> None:
     zone, pods = "topology.kubernetes.io/region", {"app": "zk"}
     reading.api.resources[PRAVEGA] = [resource("main", labels=LABELS | {"env": "prod", "team": ""})]

@@ -40,6 +40,7 @@ def configured(tmp_path):
     return Configured(tmp_path)
 
 
+@pytest.mark.gate
 @SAME_FOLDER
 @given(
     paths=st.lists(PATHS, min_size=1, max_size=3, unique=True),
@@ -61,6 +62,7 @@ def test_any_path_and_any_name_can_be_written_exactly(configured, paths, names, 
     assert config.warnings == ()
 
 
+@pytest.mark.gate
 @SAME_FOLDER
 @given(st.lists(PATHS | TEXTS.filter(lambda name: "/" not in name), min_size=1, max_size=3))
 def test_any_masked_path_can_be_written_exactly(configured, paths):
@@ -255,6 +257,7 @@ def test_every_reading_of_a_denial_follows_a_rename_and_limits_paths(configured,
     assert (config.access.limits_paths("safe"), config.access.limits_paths("prod")) == (True, False)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("line", "hidden"),
     [

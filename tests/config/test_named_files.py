@@ -70,6 +70,7 @@ def running(tmp_path):
     return Running(tmp_path)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("notifier", notifier_types())
 async def test_route_differs_only_if_its_secret_has_changed(running, notifier):
     options = {"command": "command = true\nenvironment_file = key", "asab": "[asab:alert:opsgenie]\napi_key = k"}
@@ -85,6 +86,7 @@ async def test_route_differs_only_if_its_secret_has_changed(running, notifier):
         assert (await running.change(key=secret.format("second"))).alerts[0] != route
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("text", [None, "", "\n", "# rendered by an agent\n", "Authoriz", "Authorization: Bearer "])
 async def test_unusable_file_keeps_its_value_and_holds_up_no_other(running, text):
     routes = running.load().alerts

@@ -126,6 +126,7 @@ def test_password_is_literal_also_after_a_restart(home, password):
     assert home.config.clusters[0].auth == home.start().clusters[0].auth == (("digest", f"ada:{password}"),)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("section", "settings", "key"),
     [
@@ -365,6 +366,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("middle", "line", "at_start"), MISTAKES.values(), ids=MISTAKES)
 def test_mistake_costs_only_its_section_names_its_line_and_outlasts_a_save(home, middle, line, at_start):
     home.file.write_bytes(b"# Format 1\n" + PROD + MIDDLE + LAST)
@@ -511,6 +513,7 @@ def test_file_never_grows_beyond_what_can_be_read(filled, monkeypatch):
     assert "would exceed" in refusal(filled.add, "zookeeper:big", servers="zk", auth="a:" + "b" * 3000).problems[""]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("section", "key"), [(f"{kind}:new", key) for kind, keys in KEYS_BY_KIND.items() for key in keys]
 )

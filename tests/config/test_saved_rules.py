@@ -71,6 +71,7 @@ def test_lines_are_saved_together_and_the_default_leaves_no_trace(home):
     assert home.file.read_text() == before
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("rule", "fields", "wrong"),
     [
@@ -167,6 +168,7 @@ def test_rules_follow_a_rename_and_go_with_their_cluster(home):
     assert "heap" not in home.file.read_text()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "text",
     [

@@ -64,6 +64,7 @@ def test_cluster_inherits_tags_by_key(configured):
     assert "  tags region=eu, env=prod, team=payments\n" in describe(configured(FLEET))
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "section",
     [

@@ -39,6 +39,7 @@ def configured(tmp_path):
     return Configured(tmp_path)
 
 
+@pytest.mark.gate
 def test_each_section_and_option_of_asab_loads_or_gets_advice(configured):
     settings = [
         (section, key, "1") for section, keys in KEYS_IN_ASABS_DOCUMENTATION.items() for key in keys.split()

@@ -38,7 +38,7 @@ def test_killed_server_restarts_on_its_port_with_its_data(own_server: ZooKeeperS
     assert own_server.zxid() >= zxid
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_frozen_server_is_silent_until_thawed_and_can_be_stopped_normally(own_server: ZooKeeperServer) -> None:
     own_server.freeze()
     assert own_server.send_four_letter_word("srvr", timeout_s=0.3) == ""
@@ -93,6 +93,7 @@ def test_server_chooses_another_port_if_its_own_is_taken_and_removes_its_files(o
     assert not second.folder.exists()
 
 
+@pytest.mark.gate
 def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"did not start: .*soon"):
         ZooKeeperServer(tmp_path / "server", config={"tickTime": "soon"}).start()

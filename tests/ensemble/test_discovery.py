@@ -401,7 +401,7 @@ def test_known_address_is_not_mistaken_for_another_server() -> None:
 RELAY, DIRECT = place("10.0.0.1"), place("10.0.0.2")
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("is_slow", [False, True], ids=["refuses", "slow"])
 @pytest.mark.parametrize("configured", [(A,), (A, B)], ids=["relay", "both"])
 def test_two_addresses_of_one_server_are_never_two_servers(

@@ -392,6 +392,7 @@ async def test_removed_or_disabled_clusters_are_not_probed() -> None:
             assert probing.service.latest("c") is None
 
 
+@pytest.mark.gate
 @pytest.mark.long
 @NEEDS_LOOPBACK_ALIASES
 async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:

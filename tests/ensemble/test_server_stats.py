@@ -220,7 +220,7 @@ def test_lists_of_voters_are_only_compared_if_they_were_read_at_the_same_time() 
     }
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(max_examples=40)  # tests/fuzz tries the same for longer
 @given(st.dictionaries(st.sampled_from(_KEYS), _json | st.dictionaries(st.sampled_from(_KEYS), _json)))
 def test_parsing_adminserver_json_never_raises(value: dict[str, object]) -> None:

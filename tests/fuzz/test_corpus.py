@@ -21,13 +21,13 @@ def closed() -> Iterator[None]:
     browser.close()
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.parametrize("name", TARGETS)
 def test_every_target_has_a_corpus(name: str) -> None:
     assert corpus(name)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "path", [path for name in TARGETS for path in corpus(name)], ids=lambda path: str(path.relative_to(CORPUS))

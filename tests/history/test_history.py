@@ -137,7 +137,7 @@ async def test_history_is_complete_right_after_a_restart(store: Store, clock: Cl
         assert await there.history.series("prod", None, ["avg_latency"], clock.at - DAY_MS, clock.at) == before
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_rolled_up_samples_are_deleted_and_the_chart_stays(store: Store, clock: Clock) -> None:
     async with room(store, clock, keep_samples_s=3600) as there:
         await fill(there, 3, "zk1:2181", "zk2:2181")
@@ -162,7 +162,7 @@ async def test_each_level_expires_after_its_retention_time(store: Store, clock: 
         assert await counts(store) == {0: 1}
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_size_limit_deletes_the_oldest_data(store: Store, clock: Clock) -> None:
     async with room(store, clock, max_bytes=150_000, keep_samples_s=86400) as there:
         await fill(there, 8)

@@ -34,6 +34,7 @@ def build_minute(minute):
     return samples
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("range_ms", [HOUR_MS, DAY_MS, 3 * DAY_MS], ids=["samples", "minutes", "quarters"])
 async def test_line_combines_the_servers_and_leaves_out_gaps(store, range_ms):
     clock = Clock(START)

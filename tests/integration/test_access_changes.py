@@ -37,7 +37,7 @@ from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sharing import entrance
 from zkdash.web.live.sessions import SESSIONS
 
-pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("sqlite_without_thread")]
 GRANTS = (
     GrantConfig("shop", role="operator", users=("ada",), clusters=("shop",)),
     GrantConfig("vault", role="operator", groups=("vaults",), clusters=("vault",)),

@@ -125,6 +125,7 @@ def test_add_cluster_page_tests_the_address_and_shows_the_configuration(shared_d
     assert "new" not in [cluster["name"] for cluster in shared_dash.api("/clusters")["clusters"]]
 
 
+@pytest.mark.gate
 def test_the_page_names_the_invalid_field(shared_dash: ZkDashProcess) -> None:
     status, text = form(shared_dash, "name=new&servers=zk1:99999999")
     assert status == 400

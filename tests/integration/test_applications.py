@@ -107,6 +107,7 @@ def test_a_dead_broker_and_what_it_took_offline_are_on_the_page(site: ZkDashProc
     assert "Skipped znodes" not in text
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("cluster", "kind", "parts", "key"),
     [("kafka", "kafka", "topics", "name"), ("solr", "solr", "collections", "name"),
@@ -122,6 +123,7 @@ def test_go_to_finds_topics_collections_tables_and_locks(
     assert [site.get(link).status for link in found] == [200] * len(found)
 
 
+@pytest.mark.gate
 def test_znode_of_a_topic_links_to_its_settings_and_back(site: ZkDashProcess) -> None:
     topic = app(site, "kafka", "kafka")["details"]["topics"][0]["name"]
     links = Page(site.get(f"/go?q={topic}+kafka").text).links
@@ -149,7 +151,8 @@ def test_page_of_a_znode_says_what_it_means_to_its_application(site: ZkDashProce
     assert f"Kafka: config overrides for topic {settings[2]}" in page(site, settings[1])
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
+@pytest.mark.only_pushes
 def test_lock_shows_its_holder_and_waiting_clients_with_addresses(site: ZkDashProcess) -> None:
     # A server that has missed its first probe isn't asked for its clients before the next full one.
     site.wait_for(lambda: site.api("/clusters/curator/ensemble")["health"] == "healthy", 0, "an answer to a probe")
@@ -287,6 +290,7 @@ def test_data_of_applications_shows_its_age_during_an_outage(
     assert "isn't connected" not in page(site, "/alerts")
 
 
+@pytest.mark.gate
 def test_znode_rule_can_be_tested_before_it_is_configured(site: ZkDashProcess) -> None:
     text = page(site, "/clusters/kafka/rule?path=/kafka/brokers/ids/*&when=children+<+1")
     assert "Would fire now for 3 of 3 znodes" in text

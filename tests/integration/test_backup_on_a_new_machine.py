@@ -6,11 +6,15 @@ import subprocess
 import sys
 from urllib.parse import urlencode
 
+import pytest
+
 from tests.support.deadlines import SESSION_TIMEOUT_S
 from tests.support.fakes.webhook import HookSink
 from tests.support.network.http import OUR_FORM, request
 from tests.support.network.https_client import HttpsClient
 from zkdash.demo import free_port, python_environment
+
+pytestmark = pytest.mark.gate
 
 PASSWORD = "correct horse"
 

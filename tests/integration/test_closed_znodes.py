@@ -17,6 +17,8 @@ from zkdash.zookeeper import bulk_reads
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.container import ClusterContainer
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 async def container(tree, monkeypatch):

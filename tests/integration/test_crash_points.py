@@ -13,6 +13,8 @@ from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
 
+pytestmark = pytest.mark.gate
+
 MakeProcess = Callable[..., ZkDashProcess]
 CONFIG = f"""\
 [alerts]

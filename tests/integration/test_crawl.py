@@ -27,6 +27,8 @@ from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal
 
+pytestmark = pytest.mark.gate
+
 BY = pytest.mark.parametrize("way", ["as the server can", "without MultiRead"])
 DATA = pytest.mark.parametrize("data", [False, True], ids=["names", "data"])
 SLOW_RATE = 5000
@@ -100,7 +102,6 @@ async def test_every_znode_is_read_once_parents_first_and_nothing_is_written(
         assert (last.total, last.left_s) == (len(made), 0.0)
 
 
-@pytest.mark.main_way
 @BY
 @DATA
 async def test_unreadable_znodes_are_reported_and_the_rest_read(tree: Tree, way: str, data: bool) -> None:

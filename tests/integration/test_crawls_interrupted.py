@@ -308,6 +308,7 @@ async def test_open_search_continues_when_its_cluster_is_back_even_while_it_sear
         await far.see("run", 'data-phase="done"', f'value="{NUMBER}"')
 
 
+@pytest.mark.gate
 def test_lost_cluster_truncates_the_export(scene: Scene, wood: Tree) -> None:
     scene.gate.close()
     with download(scene, wood) as answer:

@@ -54,7 +54,7 @@ def sasl_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeperS
         yield server
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_cluster_is_lost_while_sasl_credentials_are_rejected_or_missing(
     sasl_server: ZooKeeperServer, zkdash: MakeProcess
 ) -> None:

@@ -122,6 +122,7 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
+@pytest.mark.gate
 @pytest.mark.browser
 @pytest.mark.parametrize("demo", [["--small"]], indirect=True)
 def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[bytes], Path, Path]) -> None:
@@ -150,6 +151,7 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("sign", [signal.SIGTERM, signal.SIGINT])
 def test_demo_that_is_terminated_while_it_starts_cleans_up(
     demo: tuple[subprocess.Popen[bytes], Path, Path], sign: signal.Signals

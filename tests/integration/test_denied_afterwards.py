@@ -48,7 +48,7 @@ from zkdash.features.sharing import entrance
 from zkdash.features.sharing.pages import INCOMPLETE_RESULTS_ATTRIBUTE
 from zkdash.web.core.visibility import MOMENT_ROUTES
 
-pytestmark = [pytest.mark.zookeeper, pytest.mark.usefixtures("sqlite_without_thread")]
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper, pytest.mark.usefixtures("sqlite_without_thread")]
 BEFORE = (GrantConfig("admins", role="admin", users=("root", "dana")),)
 AFTERWARDS = (
     *BEFORE,

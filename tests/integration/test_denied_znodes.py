@@ -102,8 +102,9 @@ async def answer(session: ClientSession, url: str, path: str) -> tuple[int, str]
                     return response.status, CHANGING.sub("", text.replace(name, "NAME"))
 
 
+@pytest.mark.gate
+@pytest.mark.only_pushes
 @READS
-@pytest.mark.main_way
 @pytest.mark.parametrize("who", ["ada", "bob"])
 async def test_a_denied_znode_looks_like_a_missing_one(site: Site, who: str) -> None:
     assert {("GET", route) for route in BY_PATH} <= ROLES_OF_ROUTES.keys()

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from kazoo.protocol.states import ZnodeStat
 
 from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
@@ -113,6 +114,7 @@ def test_page_says_that_the_logs_are_missing(tmp_path):
     assert "<code>--logs</code>" in page
 
 
+@pytest.mark.gate
 def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:
     no_files = run_zkdash("files", "open", str(tmp_path), "--port", "0")
     assert (no_files.returncode, "has no snapshot.* or log.* files" in no_files.stderr) == (1, True)

@@ -33,7 +33,7 @@ from zkdash.web.core import ShareMode
 from zkdash.zookeeper.admin import Command
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
-pytestmark = [pytest.mark.zookeeper, pytest.mark.usefixtures("sqlite_without_thread")]
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper, pytest.mark.usefixtures("sqlite_without_thread")]
 FILTERED_URLS = {
     "/": ("/?q=acme", "/?q=acme&state=lost&group=1", "/?q=acme&view=wall", "/?q=ACME+eu&sort=latency", "/?q=none"),
     "/timeline": (
@@ -133,7 +133,7 @@ async def read(session: ClientSession, url: str) -> str:
 
 
 @pytest.mark.only_pushes
-@pytest.mark.parametrize("edition", [SECOND_EDITION, pytest.param(CURRENT_EDITION, marks=pytest.mark.main_way)])
+@pytest.mark.parametrize("edition", [SECOND_EDITION, CURRENT_EDITION])
 async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site, edition: int) -> None:
     assert FILTERED_URLS.keys() == SHAREABLE_PAGES.keys()
     await lose(site, "zqout-neighbour", "acme-eu", "zqout0-eu", "zqout1-eu")

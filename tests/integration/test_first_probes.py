@@ -16,7 +16,7 @@ from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.server_states import ServerState, to_server_status
 from zkdash.zookeeper.service import temporary_container
 
-pytestmark = pytest.mark.zookeeper
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper]
 
 
 def cluster_at(relay: Proxy) -> ClusterConfig:

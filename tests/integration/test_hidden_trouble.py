@@ -65,6 +65,7 @@ def restart_without_data(server: ZooKeeperServer) -> None:
     server.start()
 
 
+@pytest.mark.gate
 def test_lost_data_is_critical_until_it_is_acknowledged(tmp_path: Path, zkdash: Callable[..., ZkDashProcess]) -> None:
     with ZooKeeperServer(tmp_path / "server", whitelist="srvr") as server:
         dash = zkdash(f"prod={server.address}", config=CONFIG).start()
@@ -137,6 +138,7 @@ async def test_deletions_leave_no_tree_that_looks_new(tmp_path: Path, parent: st
             assert await read_tree_origin(container) == TreeOrigin(1, first_epoch=0 if parent == "/app" else None)
 
 
+@pytest.mark.gate
 async def test_origin_is_that_of_the_whole_tree_unless_it_is_protected(tmp_path: Path) -> None:
     with ZooKeeperServer(tmp_path) as server, kazoo_client(server.address) as client:
         client.create("/app")
@@ -166,6 +168,7 @@ def test_repeated_elections_are_a_warning(own_ensemble: Ensemble, zkdash: Callab
     assert not open_incidents(dash, "data-lost")
 
 
+@pytest.mark.gate
 async def test_configured_follower_of_another_ensemble_is_recognised(
     own_ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
 ) -> None:

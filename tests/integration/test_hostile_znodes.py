@@ -16,6 +16,8 @@ from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.website.html import Page
 
+pytestmark = pytest.mark.gate
+
 NAMES = (
     "<script>alert(1)<",
     "<img src=x onerror=alert(1)>",

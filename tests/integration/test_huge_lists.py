@@ -29,7 +29,7 @@ from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.bulk_reads import BulkReads
 
-pytestmark = pytest.mark.zookeeper
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper]
 CHILD = "doc-000029"
 
 

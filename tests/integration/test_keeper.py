@@ -58,6 +58,7 @@ async def test_missing_and_forbidden_znodes_fail_only_their_own_reads(keeper: Ke
             assert client.connection.connection_number == 1
 
 
+@pytest.mark.gate
 async def test_credentials_and_watches_come_back_with_the_next_session(keeper: Keeper, tree: Tree) -> None:
     signals: list[Signal] = []
     with secret_in(tree) as secret:
@@ -126,6 +127,7 @@ async def test_features_stay_unknown_if_keeper_has_no_leader_when_they_are_tried
         assert not (await client.features.get()).is_known
 
 
+@pytest.mark.gate
 async def test_accepting_a_session_proves_no_membership(keeper: Keeper) -> None:
     async with reading(keeper.address) as client:
         assert await CheckSession(client, 10.0).can_move(address_of(keeper), address_of(keeper)) is False

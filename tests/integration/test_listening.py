@@ -224,6 +224,7 @@ def test_every_change_has_session_client_and_both_values(observe: Callable[..., 
     assert recording["server"] == f"127.0.0.1:{here.quorum.leader().quorum_port}"
 
 
+@pytest.mark.gate
 def test_values_that_an_acl_denies_are_recorded_as_unknown(observe: Callable[..., Observed]) -> None:
     here = observe()
     here.until_recording()
@@ -275,6 +276,7 @@ def test_address_of_a_client_that_leaves_soon_is_recorded(observe: Callable[...,
     block_until(recorded, "the client's address")
 
 
+@pytest.mark.gate
 def test_recorded_changes_match_the_servers_transaction_log(observe: Callable[..., Observed]) -> None:
     here = observe()
     here.until_recording()
@@ -430,6 +432,7 @@ def test_transactions_that_the_leader_has_forgotten_leave_a_gap(
     assert quorum.leader().log_file.read_text().count("Sending snapshot") == snapshots
 
 
+@pytest.mark.gate
 async def test_dropped_changes_are_found_by_reading_again(
     quorum: Ensemble, client: KazooClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -492,6 +495,7 @@ def test_recording_from_a_follower_works(
     assert f"127.0.0.1:{port}" in here.dash.get("/clusters/prod/changes").text
 
 
+@pytest.mark.gate
 def test_page_says_why_it_cannot_listen(quorum: Ensemble, zookeeper: ZooKeeperServer, zkdash: MakeProcess) -> None:
     reasons = {
         "client-port": (quorum.hosts, quorum.servers[0].address, "isn't a quorum port"),
@@ -554,6 +558,7 @@ def test_servers_that_require_sasl_are_listened_to_after_signing_in(alone: Ensem
         assert operations(here.until_last()) == [("set", "/config/old")]
 
 
+@pytest.mark.gate
 def test_memory_is_bounded_while_large_values_are_written(alone: Ensemble, zkdash: MakeProcess) -> None:
     value = b"colour=blue\n" * 83_000
     with kazoo_client(alone.hosts) as client:

@@ -17,6 +17,7 @@ from zkdash.demo import python_environment
 REPO = Path(__file__).parents[2]
 
 
+@pytest.mark.gate
 async def test_assistant_can_query_clusters_and_znodes(shared_dash: ZkDashProcess, tree: Tree) -> None:
     from mcp import StdioServerParameters  # takes a second, so not while tests are collected
     from mcp.client import Client

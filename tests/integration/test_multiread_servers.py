@@ -29,6 +29,8 @@ from zkdash.zookeeper.protocol import (
 from zkdash.zookeeper.service import temporary_container
 from zkdash.zookeeper.states import Connected, Signal
 
+pytestmark = pytest.mark.gate
+
 
 def version_of(server: ZooKeeperServer) -> tuple[int, int, int]:
     version = find_zookeeper_version(server.send_four_letter_word("srvr"))

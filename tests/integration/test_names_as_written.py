@@ -6,7 +6,7 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-pytestmark = pytest.mark.zookeeper
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper]
 DENIED = ["/tenants/Acme, Inc", "/配置：生产", "/tenants/Acme #2", "/tenants/C # 2", "/北京、上海"]
 MASKED = ["/keys/my api key", "/keys/Acme, Inc", "/keys/old # 1"]
 CONFIG = """\

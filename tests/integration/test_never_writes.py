@@ -23,6 +23,8 @@ from zkdash.zookeeper import WriteRefused
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal
 
+pytestmark = pytest.mark.gate
+
 MakeProcess = Callable[..., ZkDashProcess]
 
 WRITES: dict[str, Callable[[ReadOnlyClient], object]] = {

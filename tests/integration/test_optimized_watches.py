@@ -66,6 +66,7 @@ def to_reader(container):
     return ClusterReader(container, EVERYTHING, MaskingConfig())
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("paths", [["/one"], ["/closed", "/two"]], ids=["addWatch", "setWatches2"])
 async def test_changes_are_reported_by_one_shot_watches(optimized, writer, paths):
     for path in paths:

@@ -52,7 +52,7 @@ def read_page(dash, path):
     return " ".join(Page(dash.get(path).text.replace("</t", " </t")).text.split())
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_installed_notifier_sends_and_installed_application_is_shown(zkdash, environment, tree, link, tmp_path):
     tree.make("/shop/prices")
     tree.make("/shop/tills/north", b'{"port": 7001}')

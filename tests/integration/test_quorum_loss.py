@@ -19,7 +19,7 @@ from zkdash.features.alerts.receiver_form import _ON_BY_CHOICE
 pytestmark = pytest.mark.zookeeper
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_lost_quorum_is_a_critical_incident(own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]) -> None:
     dash = zkdash(f"c={own_ensemble.hosts}", config="[zookeeper]\nadmin = off\n").start()
     dash.wait_for(lambda: dash.cluster("c")["health"] == "healthy", 60, "a healthy cluster")

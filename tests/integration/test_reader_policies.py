@@ -31,7 +31,7 @@ from zkdash.features.sharing import team_views
 from zkdash.store.outages import OutageFilter
 from zkdash.web.core import ShareMode
 
-pytestmark = [pytest.mark.zookeeper, pytest.mark.slow, pytest.mark.timeout(30 * patience_s())]
+pytestmark = [pytest.mark.gate, pytest.mark.zookeeper, pytest.mark.slow, pytest.mark.timeout(30 * patience_s())]
 MARKERS = {
     "notes": "zqinternal|zqmaintenance|zqprivate|ote by root",
     "remarks": "zqremark",

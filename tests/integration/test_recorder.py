@@ -165,7 +165,7 @@ def test_changes_during_downtime_are_found_and_the_gap_is_shown(dash: ZkDashProc
     assert "intermediate ones are missing" in dash.get("/clusters/prod/changes").text
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_gap_opens_as_soon_as_the_connection_is_lost(
     own_server: ZooKeeperServer, client: KazooClient, proxy: Callable[..., Proxy], zkdash: MakeProcess
 ) -> None:
@@ -353,6 +353,7 @@ def test_script_undoes_a_write_but_leaves_a_znode_that_was_recreated_meanwhile(
     assert "/config/tree was recreated" in failed.stderr
 
 
+@pytest.mark.gate
 def test_a_subtree_is_exported_as_it_was(dash: ZkDashProcess, client: KazooClient) -> None:
     client.create("/config/gone", b"1")
     then = until_changes(dash, 1)[-1]["at"]

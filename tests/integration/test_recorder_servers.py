@@ -52,6 +52,7 @@ async def recording(tmp_path: Path, tree: Tree) -> AsyncIterator[SubtreeRecorder
             await cancel(task)
 
 
+@pytest.mark.gate
 async def test_recording_begins_when_a_slow_server_has_reported_its_version(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:

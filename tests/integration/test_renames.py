@@ -196,6 +196,7 @@ def test_replicas_with_the_old_and_the_new_name_take_over_from_each_other(zkdash
     assert [each["cluster"] for each in old.api("/outages")["outages"]] == ["old"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
 def test_replica_with_the_old_name_keeps_denying_the_moved_history(zkdash, configure):
     access = (

@@ -20,6 +20,8 @@ from tests.support.website.watching import looking_at
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.znodes import crawls
 
+pytestmark = pytest.mark.gate
+
 SEARCH = "/search?name=zq"
 URLS = (f"/api/v1{SEARCH}", "/api/v1/compare?left=prod:/a&right=prod:/b", "/api/v1/clusters/prod/usage?path=/b")
 DONE = 'data-phase="done"'

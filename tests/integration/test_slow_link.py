@@ -5,9 +5,13 @@ import re
 import threading
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
 from tests.support.fakes.webhook import HookSink
+
+pytestmark = pytest.mark.gate
 
 LINK_BYTES_PER_S = 100_000
 BUSY_PATH = "/jobs/" + "n" * 5000

@@ -9,6 +9,8 @@ from tests.conftest import kazoo_client
 from tests.support.servers.replay import tree as captured_tree
 from tests.support.servers.zookeeper import ZooKeeperServer
 
+pytestmark = pytest.mark.gate
+
 SMALL_COUNT, LARGE_COUNT, COLLECTION_COUNT = 600, 24, 100
 MAX_REPLY_BYTES = 8_000_000
 CONFIG = """\

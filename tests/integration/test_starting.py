@@ -30,7 +30,7 @@ def plain_end(dash: ZkDashProcess) -> str:
     return lines[0].removeprefix("zkdash: ")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_port_in_use_is_reported(zkdash: MakeProcess) -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))

@@ -24,6 +24,8 @@ from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal
 from zkdash.zookeeper.watches import MAX_QUEUED_CHANGES, ChangeKind, Subscription, ZnodeChange
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(autouse=True)
 def _patient_features(monkeypatch: pytest.MonkeyPatch) -> None:

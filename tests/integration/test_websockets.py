@@ -18,6 +18,8 @@ from tests.support.network.http import request
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.stopwatch import Stopwatch
 
+pytestmark = pytest.mark.gate
+
 MakeProcess = Callable[..., ZkDashProcess]
 VIEWER_METRICS = ("zkdash_viewers ", "zkdash_stream_listeners ")
 HANDSHAKE = {

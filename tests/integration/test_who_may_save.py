@@ -17,6 +17,8 @@ from zkdash.config.access import write_users
 from zkdash.config.saved import read_saved
 from zkdash.demo import free_port
 
+pytestmark = pytest.mark.gate
+
 SAVING = "[web]\nlisten = 127.0.0.1:0\nsave_in_browser = yes\n"
 GRANTS = """\
 [grant:viewers]
@@ -67,7 +69,6 @@ def list_saved(dash):
     return list(saved.sections)
 
 
-@pytest.mark.main_way
 def test_only_an_admin_without_denials_saves_and_that_is_audited(zkdash, tmp_path):
     dash = zkdash(f"prod=127.0.0.1:{free_port()}", config=SAVING + ada_is_admin(tmp_path) + GRANTS)
     others = ("viewer", "operator", "denied", "team")

@@ -110,7 +110,7 @@ async def all_closed(leader: ZooKeeperServer, after: int) -> list[Transaction]:
     return done
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_both_checks_confirm_writes_and_close_their_sessions(debugged: Ensemble) -> None:
     leader = debugged.leader()
     before = await asyncio.to_thread(leader.zxid)

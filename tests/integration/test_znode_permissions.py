@@ -24,7 +24,7 @@ from tests.support.website.site import Site, running_site
 from tests.support.website.watching import looking_at, watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Person, Role
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.gate, pytest.mark.asyncio(loop_scope="module")]
 SECRET = "hunter2-xyzzy"
 HIDDEN = ("zqvault", "zqplanted")
 
@@ -102,7 +102,7 @@ def urls_of(paths: Iterable[str]) -> list[str]:
     return [way.format(p=path) for path in paths for way in OF_ZNODES] + [way.format(p="/") for way in OF_TREES]
 
 
-@pytest.mark.main_way
+@pytest.mark.only_pushes
 async def test_no_response_contains_a_secret(site: Site) -> None:
     for url in urls_of(PATHS):
         text = await told(site, url)
@@ -204,7 +204,7 @@ async def test_search_does_not_match_masked_values(site: Site) -> None:
     assert "/apps/shop" not in await hits(site, larger=f"{size - 1}B", smaller=f"{size + 1}B", root="/apps/shop")
 
 
-@pytest.mark.main_way
+@pytest.mark.only_pushes
 async def test_unmasking_requires_a_request_and_is_audited(site: Site) -> None:
     site.platform.access.person = may(grant(Role.VIEWER, unmask=True))
     page = await site.text("/clusters/prod/znodes/apps/shop")
@@ -267,7 +267,7 @@ DENIED = may(grant(Role.ADMIN), grant(None, "/apps/zqvault", "/other"))
 ONLY_SHOP = may(grant(Role.VIEWER, "/apps/shop"))
 
 
-@pytest.mark.main_way
+@pytest.mark.only_pushes
 @pytest.mark.parametrize("person", [DENIED, ONLY_SHOP])
 async def test_no_response_reveals_a_denied_znode(site: Site, person: Person) -> None:
     site.platform.access.person = person

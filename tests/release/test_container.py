@@ -31,7 +31,7 @@ def entry_point(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return ["-c", str(tmp_path / "zkdash.conf")]
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_sign_in_is_added_in_a_mounted_file(
     entry_point: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -68,6 +68,7 @@ def test_contents_list_every_page_once_with_its_title() -> None:
     assert titles == [page.read_text().partition("\n")[0] for page in MANUAL]
 
 
+@pytest.mark.gate
 def test_pages_that_code_and_configuration_name_exist() -> None:
     suffixes = (".py", ".toml", ".conf", ".yaml", ".yml", ".html", ".js")
     folders = ("zkdash", "etc", "templates", "static/js", "bench")

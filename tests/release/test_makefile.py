@@ -89,10 +89,11 @@ def test_tests_without_a_browser_run_if_there_is_no_chromium(checkout, tmp_path,
     assert f".ci/test .venv {suite} " in (tmp_path / "log").read_text()
 
 
-def test_long_tests_of_ci_fail_if_there_is_no_chromium(checkout):
+@pytest.mark.parametrize("target", ["test-gate", "test-long"])
+def test_long_tests_fail_if_there_is_no_chromium(checkout, target):
     checkout.write_program(".ci/ensure", script='case "$*" in *chromium*) echo no browser >&2; exit 1 ;; esac')
     with pytest.raises(subprocess.CalledProcessError) as failure:
-        checkout.make("test-long")
+        checkout.make(target)
     assert b"no browser" in failure.value.stderr
 
 

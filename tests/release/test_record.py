@@ -14,6 +14,7 @@ from zkdash.replicas.replica import replica_from_row
 from zkdash.store import Store, schema
 
 
+@pytest.mark.gate
 async def test_recorded_replicas_can_be_read_and_one_of_them_holds_the_lease(tmp_path: Path) -> None:
     path = tmp_path / "zkdash.sqlite"
     newest = RELEASES / versions()[-1] / "store.sqlite.xz"

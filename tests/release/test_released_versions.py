@@ -67,7 +67,7 @@ def test_webhooks_keep_fields_and_values() -> None:
     check("webhook", sorted(gone))
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_commands_metrics_urls_and_names_are_kept(tmp_path: Path) -> None:
     released = (LAST / "interface.txt").read_text().splitlines()
     urls = [line.removeprefix("url ") for line in released if line.startswith("url ")]
@@ -81,6 +81,7 @@ def test_options_keep_their_names_and_defaults() -> None:
     check("options", [line for line in before if line not in now])
 
 
+@pytest.mark.gate
 def test_configurations_mean_the_same(tmp_path: Path) -> None:
     unpack(LAST / "configurations.tar.xz", tmp_path)
 
@@ -90,6 +91,7 @@ def test_configurations_mean_the_same(tmp_path: Path) -> None:
     check("configuration", list_lost_values(recorded("values"), read))
 
 
+@pytest.mark.gate
 def test_awkward_configurations_mean_the_same_and_hide_no_less(tmp_path: Path) -> None:
     def read(name):
         return awkward.read_case(awkward.CASES[name], tmp_path / name)

@@ -11,11 +11,12 @@ from tests.release.stores import load_recorded_store, read_rows
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST, metadata
 
+pytestmark = pytest.mark.gate
+
 FILLED_BY_MIGRATIONS = ("shares.title_follows_outage", "losses.finding")
 """Columns whose NULL a migration replaces. Name each one: for `revoked_at`, that would be a loss."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", versions())
 async def test_recorded_store_opens_whole(version, store_url, tmp_path):
     """Every row and column is still there, and the tables are those that the code expects."""

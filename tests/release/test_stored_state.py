@@ -126,6 +126,7 @@ def test_saved_rules_and_heartbeat_of_2_0_mean_the_same(tmp_path):
         assert limits["watches"] is None
 
 
+@pytest.mark.gate
 def test_backup_of_2_0_restores_the_files_of_its_state_directory(tmp_path):
     restored, state = restore_backup("2.0.0", tmp_path / "restored"), unpack_state("2.0.0", tmp_path / "state")
 
@@ -133,6 +134,7 @@ def test_backup_of_2_0_restores_the_files_of_its_state_directory(tmp_path):
         assert (restored / name).read_bytes() == (state / name).read_bytes()
 
 
+@pytest.mark.gate
 def test_state_of_1_8_opens_whole(zkdash, tmp_path):
     state = unpack_state("1.8.0", tmp_path / "state")
     replace_ports(state)
@@ -154,6 +156,7 @@ def test_state_of_1_8_opens_whole(zkdash, tmp_path):
     assert read_ini_files(state) == files
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("make_state", [unpack_state, restore_backup], ids=["directory", "backup"])
 def test_state_of_2_0_opens_whole(make_state, zkdash, tmp_path):
     state = make_state("2.0.0", tmp_path / "state")

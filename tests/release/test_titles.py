@@ -28,6 +28,7 @@ def name_subject_first(title):
     return re.sub(r"(No longer monitored: )(.* \(alert \S+) for (\S+)\)", r"\1\3 in \2)", title)
 
 
+@pytest.mark.gate
 def test_notifications_keep_their_titles() -> None:
     released = json.loads(lzma.decompress((RELEASES / versions()[-1] / "titles.json.xz").read_bytes()))
     current = list_titles()

@@ -47,7 +47,7 @@ async def assert_pages(dash, inbox, name):
     await until(lambda: name in inbox.open_clusters, what="the page")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_patterns_lose_a_renamed_cluster_and_say_so(dash, inbox):
     await dash.reload(DEV, BEFORE)
     view, token = await dash.create_view(pattern="dev-*"), await dash.create_token("dev-*")
@@ -106,7 +106,7 @@ async def test_admins_see_what_1_4_may_have_widened_until_it_ends(tmp_path, stor
         assert "by mistake" not in await dash.read("/about")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_reused_name_is_left_out_until_the_owner_confirms_it_each_time(dash):
     await dash.reload(SHOP, KAFKA)
     view, token = await dash.create_view("shop", "kafka"), await dash.create_token("shop, kafka")
@@ -237,6 +237,7 @@ async def test_exclusion_by_a_former_name_outlasts_that_line(dash):
     assert await dash.list_for(token=token) == dash.list_silenced() == {"dev-other"}
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_exclusion_can_be_entered_before_its_cluster_exists(dash):
     await dash.reload(SHOP)

@@ -124,7 +124,7 @@ async def test_nobody_gains_the_past_while_it_moves_or_afterwards(dash):
     assert "<entry>" not in await dash.site.text("/status/shop/feed.atom")
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_admins_learn_of_it_and_can_give_the_past_back(dash):
     await dash.reload(REST, SHOP)

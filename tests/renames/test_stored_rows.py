@@ -146,6 +146,7 @@ async def test_upgrade_moves_nothing_of_a_name_that_was_reused_earlier(store, st
     assert (await count_rows(store, "kafka"))["znode_changes"] == 1
 
 
+@pytest.mark.gate
 async def test_late_rename_merges_what_both_names_have(store, store_url, tmp_path):
     async with running_site(tmp_path, store_url=store_url) as site:
         for name in ("old", "new"):

@@ -97,6 +97,7 @@ async def make(postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch) -> Async
         await dash.stop()
 
 
+@pytest.mark.gate
 async def test_the_first_one_records_until_it_stops_and_the_next_one_continues(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     await first.start()
@@ -114,6 +115,7 @@ async def test_the_first_one_records_until_it_stops_and_the_next_one_continues(m
     await second.write()
 
 
+@pytest.mark.gate
 @pytest.mark.slow  # it waits until a lease expires
 async def test_replica_that_lost_the_lease_can_neither_send_nor_write(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
@@ -131,6 +133,7 @@ async def test_replica_that_lost_the_lease_can_neither_send_nor_write(
     assert first.replicas.active_id == second.replicas.id
 
 
+@pytest.mark.gate
 async def test_offline_replica_gives_up_the_lease(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     first.offline_reason = "all clusters are silent"
@@ -144,6 +147,7 @@ async def test_offline_replica_gives_up_the_lease(make: Callable[[str], Dash]) -
     await until(lambda: first.replicas.is_active)
 
 
+@pytest.mark.gate
 async def test_replica_without_connections_gives_up_the_lease(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     for dash in (first, second):
@@ -173,6 +177,7 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     )
 
 
+@pytest.mark.gate
 async def test_stopping_replica_always_hands_over(
     make: Callable[[str], Dash],
 ) -> None:
@@ -188,6 +193,7 @@ async def test_stopping_replica_always_hands_over(
     await until(lambda: second.replicas.is_active)
 
 
+@pytest.mark.gate
 async def test_holder_takes_the_lease_again_when_the_database_has_an_older_one(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     await first.start()
@@ -200,6 +206,7 @@ async def test_holder_takes_the_lease_again_when_the_database_has_an_older_one(m
     assert second.did == ["follow"]
 
 
+@pytest.mark.gate
 async def test_lease_is_renewed_while_all_other_connections_are_in_use(make: Callable[[str], Dash]) -> None:
     first = make("first")
     await first.start()
@@ -210,6 +217,7 @@ async def test_lease_is_renewed_while_all_other_connections_are_in_use(make: Cal
         await until(lambda: first.replicas._held_lease.renewed_at > renewed_at)
 
 
+@pytest.mark.gate
 async def test_replica_that_stood_still_lets_another_one_record(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -223,6 +231,7 @@ async def test_replica_that_stood_still_lets_another_one_record(
     await until(lambda: "begin" in (first.did[-1], second.did[-1]))  # both stood still, so nobody was watching
 
 
+@pytest.mark.gate
 async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -242,6 +251,7 @@ async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
     assert second.did == ["follow", "begin"]
 
 
+@pytest.mark.gate
 async def test_trouble_of_the_recording_replica_is_known_to_the_others(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     await first.start()
@@ -251,6 +261,7 @@ async def test_trouble_of_the_recording_replica_is_known_to_the_others(make: Cal
     assert first.replicas.active_replica_error == ""  # its own pages say so anyway
 
 
+@pytest.mark.gate
 async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -274,6 +285,7 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
     assert lost[0] is not None
 
 
+@pytest.mark.gate
 async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_meanwhile(
     make: Callable[[str], Dash],
 ) -> None:
@@ -292,6 +304,7 @@ async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_mea
         await waiting
 
 
+@pytest.mark.gate
 async def test_replica_that_watches_more_clusters_records(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -306,6 +319,7 @@ async def test_replica_that_watches_more_clusters_records(
     await until(lambda: first.replicas.is_active)
 
 
+@pytest.mark.gate
 async def test_another_configuration_is_remembered_for_a_while_after_its_replica_has_gone(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -322,6 +336,7 @@ async def test_another_configuration_is_remembered_for_a_while_after_its_replica
     assert not second.replicas.peers.config_differed_recently
 
 
+@pytest.mark.gate
 async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
     for dash, name in ((first, "a"), (second, "b")):
@@ -347,6 +362,7 @@ async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make
     assert first.replicas.unrecorded_clusters == ["b"]
 
 
+@pytest.mark.gate
 async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_over(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:

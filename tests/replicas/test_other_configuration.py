@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.builders.observations import T0, lost
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.webhook import receiver, status
@@ -11,6 +13,7 @@ from tests.support.until import until
 from zkdash.store import Store
 
 
+@pytest.mark.gate
 @ONE_ENGINE
 async def test_messages_of_a_route_that_only_other_replicas_have_are_kept(store: Store) -> None:
     clock = Clock(T0)

@@ -108,7 +108,7 @@ async def test_rule_that_fired_at_the_other_replica_resolves_although_its_delay_
     assert await replica.read_log() == [Cause.FIRING, Cause.RESOLVED]
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_each_takeover_records_and_sends_what_happened_in_standby(replica):
     for is_full, open_clusters in ((True, {"prod"}), (False, set())):
         await replica.stand_by()

@@ -76,6 +76,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     assert rules._rule_tracker.states_by_cluster == {"prod": {}}
 
 
+@pytest.mark.gate
 async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: Store) -> None:
     clock, enough = Clock(T0), False
     zones = ZoneStates(lost=("zone a",), connected=("zone b",))

@@ -70,6 +70,7 @@ async def test_election_is_not_sent():
     assert story.told == []
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("route", "no_leader", "seconds"),
     [
@@ -95,6 +96,7 @@ OTHER_ROUTES = (
 )
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "outage",
     [

@@ -569,6 +569,7 @@ def test_rules_for_unknown_cluster_are_an_error(tmp_path: Path) -> None:
     assert "cluster prdo not found; configured: prod" in errors[0]
 
 
+@pytest.mark.gate
 @given(st.text(max_size=20), st.sampled_from(sorted(rule_options())))
 def test_any_rule_text_is_valid_or_a_config_error(text: str, rule: str) -> None:
     try:

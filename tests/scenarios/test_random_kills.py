@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.processes.kills import kill
 
-pytestmark = pytest.mark.slow  # it starts several processes
+pytestmark = [pytest.mark.gate, pytest.mark.slow]  # it starts several processes
 
 
 async def test_random_kills_lose_no_notification(tmp_path: Path) -> None:

@@ -181,6 +181,7 @@ def wait_until_delivered(dash: ZkDashProcess) -> None:
     dash.wait_for(lambda: not dash.api("/deliveries", state="owed")["deliveries"], 0, "the receiver's answers")
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.timeout(300 * OUTAGES)
 def test_another_one_continues_when_the_one_that_records_fails_during_an_outage(

@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.player import play, play_and_judge
 from tests.simulation.stories import invent, write
 
-SEEDS = [pytest.param(7054, marks=pytest.mark.main_way), 7005, 7079]
+SEEDS = [pytest.param(7054, marks=pytest.mark.gate), 7005, 7079]
 """Between them, they have relapses, five servers, neighbours, a Kafka, maintenance, a rename, a full disk, partitions,
 scripts that are slow, fail and hang, office hours and both kinds of Discord."""
 

@@ -17,7 +17,7 @@ def list_types(outcome, route):
     return [message.type for message in outcome.messages[route]]
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_recovery_says_what_is_still_down_and_only_people_wait_for_that():
     outcome = play_and_judge(write("freeze 1 2", 30, "kill 1", "start 2", 15))
     chat, hook = outcome.chat[-1], outcome.hook[-1]
@@ -48,6 +48,7 @@ def test_followers_of_a_frozen_majority_prove_no_quorum_when_a_cut_ends(restart)
     assert {message.data["kind"] for message in outcome.messages["everything"]} == {"firing"}
 
 
+@pytest.mark.gate
 def test_failing_discovery_runs_no_script():
     outcome = play_and_judge(write("fail_discovery 45", 55, has_discovery=True, **STANDALONE))
     assert {route for route, messages in outcome.messages.items() if messages} == {"chat", "everything"}

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.simulation.player import play_and_judge
 from tests.simulation.stories import write
+
+pytestmark = pytest.mark.gate
 
 
 def read_problems(*steps):

@@ -301,6 +301,7 @@ async def test_disconnect_right_after_an_outage_is_not_dated_by_that(tmp_path):
         assert [(one.title, *times) for one, *times in records] == [("Unreachable", 0, 31), ("Disconnect", 34, 34)]
 
 
+@pytest.mark.gate
 async def test_frozen_leader_during_maintenance_is_planned(tmp_path):
     async with running_site(tmp_path) as site:
         draft = SilenceDraft(Matchers(clusters=("prod",)), "migration", "ada", ends_at=now_ms(), is_maintenance=True)
@@ -309,6 +310,7 @@ async def test_frozen_leader_during_maintenance_is_planned(tmp_path):
         assert (outage.kind, *times) == (OutageKind.PLANNED, 0, 11)
 
 
+@pytest.mark.gate
 async def test_stall_that_led_to_an_election_is_not_blamed_on_it(tmp_path):
     async with running_site(tmp_path) as site:
         ((outage, *times),) = await record(site, [*stall(-60, 11), *disconnect(10, 14)], FROZEN_LEADER)

@@ -65,6 +65,7 @@ async def test_restart_while_flapping_stays_a_gap(store_url, tmp_path):
     assert [segment.end - segment.start for segment in lane if segment.state is None] == [60_000]
 
 
+@pytest.mark.gate
 async def test_status_page_counts_all_outages_of_a_flapping_alert(site, monkeypatch):
     config = StatusConfig("all", clusters=("*",))
     summed_up = await build_status_page(site.platform, config, None)
@@ -107,6 +108,7 @@ async def test_charts_draw_the_newest_server_states_and_say_so(site):
     assert newest.changes[-1] == last_day[-1]
 
 
+@pytest.mark.gate
 async def test_old_outage_is_not_called_ongoing_while_its_end_is_being_derived(site, monkeypatch):
     await site.platform.outages.wait_until_current()
     recorder = site.platform.outages._recorder

@@ -153,6 +153,7 @@ async def test_loss_is_zkdashs_own_fault_only_if_it_was_blind_throughout(tmp_pat
         assert await describe_history(site) == expected
 
 
+@pytest.mark.gate
 async def test_pause_of_zkdash_does_not_erase_an_ongoing_outage(tmp_path):
     steps = {
         10: fires("commit-timeout"),
@@ -165,6 +166,7 @@ async def test_pause_of_zkdash_does_not_erase_an_ongoing_outage(tmp_path):
         assert await describe_history(site) == ["Unreachable 10-90", "down 60 of 80"]
 
 
+@pytest.mark.gate
 async def test_restart_while_offline_is_no_outage(tmp_path):
     runs = [START | LOSS | {31: KILLED}, {90: Started(), 100: TimeoutPassed(), 102: NEW_SESSION, 110: Stopped()}]
     async with site_after(tmp_path, runs, blind=(5, 30)) as site:

@@ -324,6 +324,7 @@ async def test_all_places_agree_on_one_dead_server_and_on_its_second_failure(sit
         assert "Resolved at" in await site.text(f"/alerts/incidents/{alert_id}")
 
 
+@pytest.mark.gate
 async def test_all_places_agree_on_a_silenced_server(site, webhook):
     draft = SilenceDraft(Matchers(("a",), subjects=("zk3:2181",)), "patch", "ada", ends_at=now_ms() + HOUR_MS)
     await site.platform.alerts.actions.add_silence(draft)

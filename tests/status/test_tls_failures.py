@@ -56,6 +56,7 @@ def test_only_the_words_differ_from_those_for_a_timeout(servers, failing, alike)
     assert determine_server_state(name, status.samples[name], status.verdict) == "not told"
 
 
+@pytest.mark.gate
 async def test_failed_handshake_is_recorded_and_proves_that_zkdash_is_online(tmp_path):
     async def ignore(_reader, _writer):
         pass

@@ -48,6 +48,7 @@ def open_files(folder: Path) -> list[str]:
     return [file for file in files if file.startswith(str(folder))]
 
 
+@pytest.mark.gate
 async def test_the_migrations_make_the_tables_that_the_code_thinks_of(store: Store) -> None:
     from alembic.autogenerate import compare_metadata
     from alembic.migration import MigrationContext

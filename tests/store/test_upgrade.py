@@ -25,6 +25,8 @@ from zkdash.store import Store, async_url
 from zkdash.store.queries import fetch
 from zkdash.store.schema import losses, silences
 
+pytestmark = pytest.mark.gate
+
 OF_ACCESS = (
     "INSERT INTO saved_views VALUES (1, 'mine', '/', 'Ada', 0, 'Ada', 0)",
     "INSERT INTO shares VALUES (1, 'a', 'live', '/', 0, 'Ada', 'basic', '[]', 9, '', 0, '[]', '', NULL, '', 0, NULL)",
@@ -38,7 +40,6 @@ def first_release(path: Path) -> None:
     path.write_bytes(lzma.decompress((RELEASES / "0.1.0/store.sqlite.xz").read_bytes()))
 
 
-@pytest.mark.slow
 async def test_upgrade_keeps_links_and_names_as_they_were(tmp_path: Path) -> None:
     path = tmp_path / "zkdash.sqlite"
     first_release(path)
@@ -60,7 +61,6 @@ async def test_upgrade_keeps_links_and_names_as_they_were(tmp_path: Path) -> Non
     await store.close()
 
 
-@pytest.mark.slow
 async def test_upgrade_notes_the_severity_that_receivers_know(tmp_path: Path) -> None:
     """Otherwise nobody would hear that an incident has become critical."""
     path = tmp_path / "zkdash.sqlite"
@@ -88,7 +88,6 @@ async def test_an_upgrade_that_only_added_something_can_be_rolled_back(store: St
         assert await connection.scalar(text("SELECT version_num FROM alembic_version")) == "9999"
 
 
-@pytest.mark.slow
 async def test_upgrade_marks_the_events_whose_feed_entries_keep_their_ids(tmp_path: Path) -> None:
     path = tmp_path / "zkdash.sqlite"
     first_release(path)
@@ -101,7 +100,6 @@ async def test_upgrade_marks_the_events_whose_feed_entries_keep_their_ids(tmp_pa
         assert marked == connection.execute("SELECT MAX(id) FROM events").fetchall()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("pattern", "selected"), [("env!=prod", []), ("env notin (prod)", []), ("pro*", ["prod"])])
 async def test_upgrade_leaves_a_silence_with_the_clusters_that_it_had(tmp_path: Path, pattern, selected) -> None:
     path = tmp_path / "zkdash.sqlite"
@@ -133,7 +131,6 @@ FINDING_BY_WORDS = {
 }
 
 
-@pytest.mark.slow
 async def test_upgrade_stores_what_was_derived_from_old_rows(store_url, tmp_path):
     await load_recorded_store("1.7.0", store_url, tmp_path)
     loss = (await read_rows(store_url))["losses"][0]
@@ -159,7 +156,6 @@ async def test_upgrade_stores_what_was_derived_from_old_rows(store_url, tmp_path
     assert errors == {add_next_step("sent", NextStep.USE_OWN_FORMAT)}
 
 
-@pytest.mark.slow
 async def test_upgrade_logs_the_acknowledgement_of_an_open_alert(tmp_path: Path) -> None:
     path = tmp_path / "zkdash.sqlite"
     path.write_bytes(lzma.decompress((RELEASES / "1.0.0/store.sqlite.xz").read_bytes()))

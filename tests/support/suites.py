@@ -1,6 +1,7 @@
 """Which target runs a test, and in which order. tests/conftest.py imports these hooks of pytest.
 
 Tests are marked by what they start. One that starts a site or a process is `long`, unless it's marked `main_way`.
+A test that is marked `gate` is long too, but CI runs it.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ MARKERS_BY_FIXTURE = {
 }
 ALWAYS_LONG = {"long", "postgresql", "realtime", "alone"}
 SERVERS = {"browser", "zookeeper"}
-LONG_UNLESS_MAIN_WAY = {*SERVERS, "site", "process"}
+LONG_UNLESS_MAIN_WAY = {*SERVERS, "site", "process", "gate"}
 SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
 """The files of these folders start within this share of a run, because they take longer than the rest."""
 MAX_TEST_S = 1200.0
@@ -54,6 +55,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     selection = config.getoption("markexpr")
     if selection in ("realtime", "realtime or alone"):
         needed_markers = selection.split(" or ")
+    elif selection.startswith("gate and "):
+        needed_markers = ["gate"]
     elif selection.startswith("not long") and collection_path.parent.name in MARKERS_BY_FOLDER:
         needed_markers = ["main_way"]
     else:

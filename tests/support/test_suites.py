@@ -70,6 +70,8 @@ def starts_nothing(tmp_path):
         ("uses_a_fixture_of_a_fixture", set(), {"site", "only_pushes", "long"}),
         ("uses_a_class", set(), {"process", "long"}),
         ("uses_a_class", {"main_way"}, {"process"}),
+        ("uses_a_helper", {"gate"}, {"site", "only_pushes", "long"}),
+        ("uses_a_class", {"gate", "main_way"}, {"process"}),
         ("uses_hypothesis", set(), {"process", "long"}),
     ],
 )

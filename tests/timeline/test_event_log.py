@@ -59,6 +59,7 @@ async def broken(store: Store) -> AsyncIterator[None]:
         await connection.execute(text("ALTER TABLE elsewhere RENAME TO events"))
 
 
+@pytest.mark.gate
 async def test_observations_are_recorded_and_published_after_the_commit(service: EventService, bus: Bus) -> None:
     bus.observe(starting("a"))
     bus.observe(connected("a"))
@@ -83,6 +84,7 @@ async def test_observations_are_recorded_and_published_after_the_commit(service:
     )
 
 
+@pytest.mark.gate
 async def test_notice_refers_to_the_last_loss_of_its_cluster(service: EventService) -> None:
     first, other, second, late = await record(
         service, lost("a"), lost("b"), lost("a"), notice("a", Cause.SESSION_EXPIRED)
@@ -95,6 +97,7 @@ async def test_notice_refers_to_the_last_loss_of_its_cluster(service: EventServi
     assert later.about == other.id
 
 
+@pytest.mark.gate
 async def test_events_are_found_by_cluster_state_time_and_id(service: EventService) -> None:
     a1, b1, a2, a3 = await record(
         service, starting("a", T0), starting("b", T0 + 1), connected("a", T0 + 2), suspended("a", T0 + 3)
@@ -120,6 +123,7 @@ async def test_two_hundred_simultaneous_losses_need_few_transactions(service: Ev
     assert len(commits) <= 3
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_consequence_is_written_in_the_transaction_of_its_event(service: EventService, store: Store) -> None:
     async def mark(connection: Connection, events: Sequence[Event]) -> None:
@@ -133,6 +137,7 @@ async def test_consequence_is_written_in_the_transaction_of_its_event(service: E
     assert found.reason == "marked"
 
 
+@pytest.mark.gate
 async def test_transaction_that_delays_a_loss_gets_the_right_of_way(service, monkeypatch):
     monkeypatch.setattr(priority, "ALERTS", priority.RightOfWay())
     monkeypatch.setattr(priority, "MAX_URGENT_S", math.inf)
@@ -152,6 +157,7 @@ async def test_transaction_that_delays_a_loss_gets_the_right_of_way(service, mon
     await until(lambda: not priority.ALERTS.holds_others_back)
 
 
+@pytest.mark.gate
 async def test_events_are_kept_while_the_store_fails(
     service: EventService, bus: Bus, store: Store, clock: Clock
 ) -> None:
@@ -170,6 +176,7 @@ async def test_events_are_kept_while_the_store_fails(
     assert len(bus.heard["History.trouble!"]) == 2
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
 async def test_writing_continues_after_the_store_drops_its_connections(
     service: EventService, store: Store, postgresql: PostgreSQL
@@ -192,6 +199,7 @@ async def test_trouble_is_known_before_a_write_fails(
     assert service.trouble == f"{store.where} can't be reached."
 
 
+@pytest.mark.gate
 async def test_unconfirmed_commit_is_not_written_twice(
     service: EventService, store: Store, bus: Bus, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -216,6 +224,7 @@ async def test_unconfirmed_commit_is_not_written_twice(
     assert [event.cluster for event in bus.heard["Event.recorded!"]] == ["a", "b", "c"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("clusters", [["a", "bad", "c"], ["bad", "c"]])
 async def test_failing_consequence_does_not_block_events_or_other_consequences(
     service: EventService, caplog: pytest.LogCaptureFixture, clusters: list[str]
@@ -236,6 +245,7 @@ async def test_failing_consequence_does_not_block_events_or_other_consequences(
     assert "Failed to save an event with its alerts" in caplog.text
 
 
+@pytest.mark.gate
 async def test_any_reason_text_can_be_stored(service: EventService) -> None:
     odd = replace(lost("a", reason="\0 \ud800 <script> 🦓" + "x" * 10_000), session_id=2**64 - 2, server="\0:1")
     (event,) = await record(service, odd)
@@ -244,6 +254,7 @@ async def test_any_reason_text_can_be_stored(service: EventService) -> None:
     assert event.reason.startswith("\ufffd ? <script> 🦓x")
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_waiting_events_are_written_on_shutdown(
     bus: Bus, store: Store, clock: Clock, monkeypatch: pytest.MonkeyPatch
@@ -259,6 +270,7 @@ async def test_waiting_events_are_written_on_shutdown(
         assert await connection.scalar(text("SELECT stopped_at FROM runs")) == clock.now()
 
 
+@pytest.mark.gate
 async def test_failing_store_does_not_delay_the_exit(
     bus: Bus, store: Store, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -275,6 +287,7 @@ async def test_failing_store_does_not_delay_the_exit(
 # Housekeeping
 
 
+@pytest.mark.gate
 async def test_old_events_are_deleted_except_the_last_of_each_cluster(
     service: EventService, bus: Bus, clock: Clock, store: Store
 ) -> None:
@@ -289,6 +302,7 @@ async def test_old_events_are_deleted_except_the_last_of_each_cluster(
     assert await service.get(old.id) is None
 
 
+@pytest.mark.gate
 async def test_ids_are_never_reused(service: EventService, bus: Bus, store: Store) -> None:
     (first,) = await record(service, lost("a"))
     async with store.begin() as connection:
@@ -297,6 +311,7 @@ async def test_ids_are_never_reused(service: EventService, bus: Bus, store: Stor
     assert second.id > first.id
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("store_url", [pytest.param("postgresql", marks=pytest.mark.postgresql)], indirect=True)
 async def test_replica_that_started_after_the_last_one_died_records_what_it_saw_before_it_took_over(
     bus: Bus, store: Store, clock: Clock
@@ -312,6 +327,7 @@ async def test_replica_that_started_after_the_last_one_died_records_what_it_saw_
     await service.stop()
 
 
+@pytest.mark.gate
 @pytest.mark.postgresql
 async def test_replica_that_records_again_compares_the_log_with_the_present(postgresql: PostgreSQL) -> None:
     url = postgresql.new_database()
@@ -338,6 +354,7 @@ async def test_replica_that_records_again_compares_the_log_with_the_present(post
         await store.close()
 
 
+@pytest.mark.gate
 async def test_events_after_a_commit_share_the_next_one_in_order(service: EventService, bus: Bus) -> None:
     transactions: list[list[str]] = []
 

@@ -104,6 +104,7 @@ async def test_lane_ignores_events_of_other_addresses(service: EventService, clo
     )
 
 
+@pytest.mark.gate
 async def test_lanes_end_at_the_last_record_while_log_is_unwritable(
     service: EventService, store: Store, clock: Clock
 ) -> None:
@@ -129,7 +130,7 @@ async def test_lanes_are_valid_after_the_clock_was_set_back(service: EventServic
     )
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_lanes_of_thousands_of_events_are_complete(service: EventService, store: Store, clock: Clock) -> None:
     clusters = [f"cluster-{number}" for number in range(50)]
     await record(service, *(connected(name) for name in clusters))

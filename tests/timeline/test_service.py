@@ -135,6 +135,7 @@ async def test_types_of_applications_are_listed_once(active):
     assert await active.clusters() == ["a"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("observation", "is_urgent"),
     [

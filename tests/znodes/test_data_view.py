@@ -38,7 +38,7 @@ def test_best_format_is_shown_unless_another_valid_one_is_requested() -> None:
     assert build_data_view(b"a: 1\nb: 2\n", "text", TextPosition()).view == "yaml"
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_compression_of_a_value_is_shown() -> None:
     data = gzip.compress(b'{"a":1}')
     shown = build_data_view(data, None, TextPosition())

@@ -205,6 +205,7 @@ def test_file_name_of_an_export_is_plain_ascii() -> None:
     assert ExportOptions('p"\r\n', "/ä/../x", ExportFormat.ZIP).file_name == "p______.._x.zip"
 
 
+@pytest.mark.gate
 async def test_large_znodes_are_read_ahead_by_bytes() -> None:
     """While the first, deep subtree is read, only about AHEAD_BYTES of its siblings' data are read ahead."""
     way = {"/a" + "/k" * depth: b"" for depth in range(60)}

@@ -177,7 +177,7 @@ def test_every_place_shows_all_of_a_short_text(text: str, find: str, offset: int
         assert page.matches.total == text.lower().count(find.lower())
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @given(st.integers(0, 600_000), st.sampled_from(["x" * 5000 + "\n", "\n", "word\n", "x" * 300_000]))
 @settings(max_examples=10, deadline=None)
 def test_pages_contain_the_whole_text(size: int, line: str) -> None:

@@ -127,7 +127,7 @@ _keys = st.sampled_from(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @settings(BUSY, max_examples=40)  # tests/fuzz tries the same for longer
 @given(st.dictionaries(_keys, _any | st.lists(_told) | st.dictionaries(st.just("/e1") | st.just(str(FIRST)), _any)))
 def test_json_of_any_shape_does_not_raise(value: dict[str, Any]) -> None:

@@ -106,6 +106,7 @@ def parse_nonsense() -> None:
     parse_quorum_addresses("server.1=[\n" * LONG)
 
 
+@pytest.mark.gate
 def test_nonsense_is_parsed_within_the_limits_of_a_process() -> None:
     run_limited(parse_nonsense)
 

@@ -121,6 +121,7 @@ async def test_a_silent_server_is_dropped_after_two_thirds_of_the_session_timeou
         assert not client.connected
 
 
+@pytest.mark.gate
 @pytest.mark.long
 async def test_silent_server_delays_only_its_own_attempt() -> None:
     async def tarpit(wire: Wire) -> None:
@@ -227,6 +228,7 @@ async def test_no_other_reason_is_given_while_a_server_is_slow_to_show_that_it_e
     assert not any(connection.CLOSES_EVERYTHING_REASON in str(one) for one in signals)
 
 
+@pytest.mark.gate
 async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -249,6 +251,7 @@ async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
         )
 
 
+@pytest.mark.gate
 @pytest.mark.long
 async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handshake, "DIAGNOSIS_TIMEOUT_S", patience_s())
@@ -390,6 +393,7 @@ async def stay_briefly(wire: Wire) -> None:
     await wire.welcome()
 
 
+@pytest.mark.gate
 @pytest.mark.long
 async def test_new_session_is_requested_if_servers_keep_rejecting_the_old_one() -> None:
     wanted: list[int] = []
@@ -569,6 +573,7 @@ async def test_backlog_of_events_is_left_once_and_is_no_failure_of_the_server(mo
         assert (signals[1], client.watches.rest_busiest.call_count) == (SwitchedServer(), 1)
 
 
+@pytest.mark.gate
 @pytest.mark.long
 async def test_a_server_that_restarts_is_found_before_silent_ones_are_tried_again() -> None:
     restart = asyncio.Event()

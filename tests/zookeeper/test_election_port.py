@@ -26,6 +26,7 @@ def serve(server: socket.socket, context: ssl.SSLContext) -> None:
             context.wrap_socket(connection, server_side=True)
 
 
+@pytest.mark.gate
 async def test_expiry_is_read_without_a_certificate_of_our_own(tmp_path: Path) -> None:
     certificate, key = self_signed(tmp_path)
     context = server_context(certificate, key)

@@ -121,6 +121,7 @@ def dynamic(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
         yield servers
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_packet_in_several_reads_is_received_completely(dynamic: Ensemble) -> None:
     (server,) = dynamic.servers
@@ -138,6 +139,7 @@ async def test_packet_in_several_reads_is_received_completely(dynamic: Ensemble)
     assert heard == written
 
 
+@pytest.mark.gate
 async def test_listening_ends_when_a_server_gets_the_chosen_id(
     dynamic: Ensemble, monkeypatch: pytest.MonkeyPatch
 ) -> None:

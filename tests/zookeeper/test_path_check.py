@@ -18,6 +18,7 @@ EDGES = (
 """The first and the last character of each range that ZooKeeper either accepts or refuses as a whole."""
 
 
+@pytest.mark.gate
 def test_a_real_server_accepts_the_same_characters(tree: Tree, root_client: KazooClient) -> None:
     for code in (code for edges in EDGES for code in edges):
         path = f"{tree.root}/a{chr(code)}b"

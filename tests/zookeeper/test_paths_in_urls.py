@@ -39,7 +39,7 @@ def test_url_of_a_hostile_name_can_be_decoded(name: str) -> None:
     assert not set(url) & set("?#<>\"' \\;&+\n")
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @given(st.lists(names))
 def test_url_of_every_path_can_be_decoded(parts: list[str]) -> None:
     path = "/" + "/".join(parts)

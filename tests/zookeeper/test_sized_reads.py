@@ -77,6 +77,7 @@ async def crawl_all(cluster, *, data):
         return [batch async for batch in batches]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(12))
 async def test_trees_of_any_shape_are_read_whole_in_small_replies(seed, shuffle_with):
     shuffle_with(seed)
@@ -106,6 +107,7 @@ async def test_few_znodes_are_read_by_their_stats_and_nothing_is_left_to_chance(
     assert set(server.sent_values.values()) == {1}
 
 
+@pytest.mark.gate
 async def test_many_small_znodes_take_few_stats_and_keep_their_errors_in_place():
     values = number_values([100] * MAX_SET_SIZE)
     paths = [path if number % 100 else "/missing" for number, path in enumerate(values)]
@@ -121,6 +123,7 @@ async def test_many_small_znodes_take_few_stats_and_keep_their_errors_in_place()
     assert list(server.sent_values)[:50] != sorted(list(server.sent_values)[:50])
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("size", [2000, 300_000])
 @pytest.mark.parametrize("with_acls", [False, True])
 async def test_one_read_returns_no_more_than_fits_into_memory(size, with_acls):
@@ -146,6 +149,7 @@ async def test_lists_of_parents_with_known_stats_need_no_further_stats():
         assert {opcode for opcode, _ in server.requests} == {MultiRead.type}
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("data", [False, True], ids=["names", "data"])
 @pytest.mark.parametrize("short_count", [0, 40, 400])
 async def test_lists_with_very_long_names_are_not_combined(short_count, data, shuffle_with):
@@ -265,7 +269,7 @@ def list_users(name):
     return users
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_only_sized_reads_sends_a_multiread():
     # `features` tries an empty one, and the client has it on its list of reads.
     assert list_users("MultiRead") == {"protocol", "read_pipeline", "features", "read_only_client"}

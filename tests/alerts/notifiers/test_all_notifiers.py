@@ -50,7 +50,7 @@ def test_every_notifier_is_a_file_and_a_test() -> None:
         assert name in SECTIONS, f"add the options of a route of type {name}, with its secrets, to SECTIONS"
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("kind", sorted(SECTIONS))
 async def test_secrets_are_not_in_reprs_descriptions_or_recorded_attempts(
     configured: Configured, kind: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch

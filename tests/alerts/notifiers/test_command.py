@@ -124,6 +124,7 @@ async def test_background_processes_keep_running_and_do_not_delay_the_result(chi
     await child.check_survives_writing()
 
 
+@pytest.mark.gate
 async def test_background_process_with_unread_input_costs_no_open_files(child: Child) -> None:
     open_files = psutil.Process().num_fds()
     assert (await run(child.script, payload="y" * 1_000_000)).status == 0
@@ -158,6 +159,7 @@ async def test_cancellation_after_the_exit_kills_nothing(child: Child, monkeypat
     await child.check_survives_writing()
 
 
+@pytest.mark.gate
 async def test_output_of_a_program_is_limited() -> None:
     answer = await run("head -c 30000000 /dev/zero | tr '\\0' x", payload="y" * 1_000_000)
     assert (answer.status, answer.error) == (0, "")

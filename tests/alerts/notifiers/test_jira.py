@@ -12,6 +12,7 @@ from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.jira import JiraSettings
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("scheme", ["jira", "opsgenie"])
 async def test_alert_has_the_details_of_the_url(services: Services, scheme: str) -> None:
     settings = JiraSettings(f"{scheme}://key-of-ops/%23data?priority=high&tags=zk,prod&+team=ops&verify=no")

@@ -21,6 +21,7 @@ def read_route(tmp_path, url, mention):
     return Configured(tmp_path)(f"[alert:ops]\nurl = {url}\nmention = {mention}\n").alerts[0]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("name", "url", "mention", "notified"),
     [

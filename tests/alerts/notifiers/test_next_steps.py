@@ -21,6 +21,7 @@ from zkdash.demo import free_port
 MAIL = "mailtos://127.0.0.1:{port}?from=zkdash@example.com&to=ops@example.com"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("limit", ["\ntimeout = 100ms", "&cto=0.1"], ids=["of zkdash", "of Apprise"])
 @pytest.mark.parametrize(
     ("is_port_465", "mode", "step"),
@@ -117,6 +118,7 @@ def test_command_prints_the_warnings_of_the_configuration(tmp_path, capsys):
     assert "[alert:a] url = (hidden): a recipient in to= is no mail address" in warning
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("url", [MAIL, "http://127.0.0.1:{port}/hook"])
 @pytest.mark.parametrize(("in_container", "step"), [(False, NextStep.CHECK_ADDRESS), (True, NextStep.LEAVE_CONTAINER)])
 def test_command_gives_the_step_and_the_section_of_the_manual(tmp_path, monkeypatch, capsys, url, in_container, step):

@@ -62,6 +62,7 @@ async def test_refusal_fails_with_its_reason(send_outage, url, lines, reason):
     assert "tsigned" not in repr(result)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("name", "url", "template"),
     [

@@ -37,6 +37,7 @@ def load(tmp_path):
     return load_route
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("url", "service", "role"),
     [

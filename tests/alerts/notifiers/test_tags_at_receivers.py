@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.support.builders.outages import LOST_AT, outage
 from tests.support.deadlines import patience_s
 from tests.support.fakes.webhook import receiver
@@ -45,6 +47,7 @@ def test_tags_change_no_title_or_text():
     assert (tagged["title"], tagged["text"]) == (plain["title"], plain["text"])
 
 
+@pytest.mark.gate
 async def test_template_can_use_tags():
     template = (
         '{{ [data.tags["cost-center"], data.tags.get("team"), data.incidents[0].tags_by_cluster.solr.team] | tojson }}'

@@ -146,6 +146,7 @@ async def test_audit_log_can_be_downloaded(site: Site, monkeypatch: pytest.Monke
     assert (len(lines), orjson.loads(lines[0])["details"]) == (33, {"format": "jsonl"})
 
 
+@pytest.mark.gate
 async def test_old_audit_entries_are_deleted(site: Site) -> None:
     await site.platform.audit.record("export", someone(Role.ADMIN))
     for days, left in ((1, 1), (-1, 0)):

@@ -90,7 +90,7 @@ async def test_removal_ends_everything_but_the_views_taken_over(
     assert ("person-remove", "root", "leo") in await actions(site)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_only_admins_remove_and_only_others(site: Site, provider: StrictProvider, tmp_path: Path) -> None:
     leo, root = await use_method(site, "basic", provider, tmp_path)
     admin_script = await root.create_token("admin")
@@ -153,6 +153,7 @@ async def test_reassigned_token_gets_no_more_than_its_new_owner(
     assert await script.status() == 200
 
 
+@pytest.mark.gate
 async def test_token_of_a_names_former_holder_can_be_reassigned(
     site: Site, provider: StrictProvider, tmp_path: Path
 ) -> None:

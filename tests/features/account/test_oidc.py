@@ -94,6 +94,7 @@ async def test_sign_in_at_the_provider_opens_a_session(site: Site) -> None:
     assert await actions(site) == [("sign-in", "ada", "")]
 
 
+@pytest.mark.gate
 async def test_another_browsers_answer_and_a_second_use_are_refused(site: Site) -> None:
     back = await and_back(await to_the_provider(site))
     async with aiohttp.ClientSession() as stranger, stranger.get(site.client.make_url(back)) as answer:
@@ -111,6 +112,7 @@ async def test_another_browsers_answer_and_a_second_use_are_refused(site: Site) 
     assert [what for what, _, _ in await actions(site)] == ["sign-in-failed"] * 2 + ["sign-in", "sign-in-failed"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 0, 1)])
 async def test_tabs_sign_in_at_the_same_time_and_return_to_their_own_pages(site: Site, order: tuple[int, ...]) -> None:
     pages = ("/alerts", "/timeline", "/clusters/prod")
@@ -122,6 +124,7 @@ async def test_tabs_sign_in_at_the_same_time_and_return_to_their_own_pages(site:
     assert [cookie.key for cookie in site.client.session.cookie_jar if "-way" in cookie.key] == []
 
 
+@pytest.mark.gate
 async def test_failure_in_one_tab_does_not_end_the_sign_in_of_another(site: Site) -> None:
     address = await to_the_provider(site)
     other_state = parse_qs(urlsplit(await to_the_provider(site)).query)["state"][0]
@@ -130,6 +133,7 @@ async def test_failure_in_one_tab_does_not_end_the_sign_in_of_another(site: Site
     assert 'id="who">ada<' in await site.text(await and_back(address))
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("page", "kept"), [("/alerts", 10), ("/?q=" + "x" * 900, 3)], ids=["short", "long"])
 async def test_abandoned_sign_ins_give_way_to_the_newest(site: Site, page: str, kept: int) -> None:
     cookies: dict[str, str] = {}  # in the order of their creation, unlike in aiohttp's jar
@@ -149,6 +153,7 @@ async def test_abandoned_sign_ins_give_way_to_the_newest(site: Site, page: str, 
     assert list(cookies)[-kept:] == created[-kept:]
 
 
+@pytest.mark.gate
 async def test_a_refusal_of_the_provider_a_foreign_issuer_and_a_wrong_code_are_refused(site: Site) -> None:
     for change in ("error=access_denied", "iss=https%3A%2F%2Fevil.example&code=1", "code=wrong", ""):
         state = parse_qs(urlsplit(await to_the_provider(site)).query)["state"][0]
@@ -156,17 +161,20 @@ async def test_a_refusal_of_the_provider_a_foreign_issuer_and_a_wrong_code_are_r
             assert (change, answer.status) == (change, 403)
 
 
+@pytest.mark.gate
 async def test_sign_in_without_a_user_claim_is_rejected(site: Site) -> None:
     async with site.client.get(await and_back(await to_the_provider(site), "2"), allow_redirects=False) as answer:
         assert answer.status == 403
 
 
+@pytest.mark.gate
 async def test_provider_callback_redirects_only_to_own_pages(site: Site) -> None:
     back = await and_back(await to_the_provider(site, "//evil.example"))
     async with site.client.get(back, allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (303, "/")
 
 
+@pytest.mark.gate
 async def test_provider_outage_is_reported_and_sessions_continue(site: Site) -> None:
     async with site.client.get(await and_back(await to_the_provider(site)), allow_redirects=False) as answer:
         assert answer.status == 303
@@ -179,6 +187,7 @@ async def test_provider_outage_is_reported_and_sessions_continue(site: Site) -> 
     await site.text("/clusters/prod")
 
 
+@pytest.mark.gate
 async def test_flood_of_invalid_codes_causes_few_requests_to_the_provider(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -218,6 +227,7 @@ async def test_provider_outage_causes_one_request_for_concurrent_sign_ins(monkey
     assert len(asked) == 1
 
 
+@pytest.mark.gate
 async def test_tokens_use_the_groups_of_the_last_sign_in(site: Site) -> None:
     async with site.client.get(await and_back(await to_the_provider(site)), allow_redirects=False) as answer:
         assert answer.status == 303

@@ -41,6 +41,7 @@ def test_link_looks_like_a_hash_and_ends():
     assert not is_valid_link(user, link.hash.rpartition("$")[2], admins, now=0)
 
 
+@pytest.mark.gate
 def test_link_ends_when_its_maker_is_removed(team):
     link = team.read_link(change(team.invite("leaver", "admin"), "puppet", "add", "admin"))
     team.ada.post("/account/remove", {"user": "leaver"})
@@ -49,6 +50,7 @@ def test_link_ends_when_its_maker_is_removed(team):
     assert "Link expired" in team.ada.get(USERS).text.partition(">puppet<")[2].partition("</tr>")[0]
 
 
+@pytest.mark.gate
 def test_link_works_once_and_its_secret_is_nowhere(team):
     older = team.read_link(change(team.ada, "bob", "add", "operator"))
     assert "Never" in team.ada.get(USERS).text.partition(">bob<")[2].partition("</tr>")[0]
@@ -128,6 +130,7 @@ def test_damaged_users_file_is_not_overwritten(team):
         team.users_file.write_text(intact)
 
 
+@pytest.mark.gate
 def test_only_an_admin_in_a_browser_saves(team):
     operator, viewer = team.invite("olga", "operator"), team.invite("vic", "viewer")
     view = re.search(r"/s/[\w-]{20,}", team.ada.post("/shares", team_form("prod")).text)[0]

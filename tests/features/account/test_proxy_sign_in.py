@@ -63,6 +63,7 @@ async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:
             assert "Sign-in is handled by a proxy in front of zkdash" in await answer.text()
 
 
+@pytest.mark.gate
 async def test_headers_from_untrusted_addresses_are_ignored(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod", access=AccessConfig("proxy", GRANTS, proxies=ELSEWHERE)) as site:
         for more in ({}, {"X-Forwarded-For": "10.0.0.1"}):
@@ -70,11 +71,13 @@ async def test_headers_from_untrusted_addresses_are_ignored(tmp_path: Path) -> N
                 assert answer.status == 401
 
 
+@pytest.mark.gate
 async def test_user_header_is_ignored_without_proxy_sign_in(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod", access=by_password(tmp_path, user("ada"), proxies=LOOPBACK)) as site:
         await site.text("/api/v1/clusters", 401, headers=ADA)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("trusted", [True, False])
 async def test_forwarded_address_scheme_and_host_are_accepted_from_known_proxies(tmp_path: Path, trusted: bool) -> None:
     access = by_password(tmp_path, user("ada"), proxies=LOOPBACK if trusted else ELSEWHERE)
@@ -91,6 +94,7 @@ async def test_forwarded_address_scheme_and_host_are_accepted_from_known_proxies
         assert session.address == ("198.51.100.7" if trusted else "127.0.0.1")
 
 
+@pytest.mark.gate
 @READS
 async def test_a_host_that_the_proxy_forwards_is_checked_like_any(site: Site) -> None:
     async with site.client.get("/", headers=ADA | {"X-Forwarded-Host": "evil.example"}) as answer:
@@ -132,6 +136,7 @@ def test_address_matches_only_networks_of_its_ip_version() -> None:
 DENIAL = (*GRANTS, GrantConfig("out", role="none", users=("Bob",), groups=("Leavers",)))
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("headers", [{"X-Forwarded-User": "BOB"}, ADA | {"X-Forwarded-Groups": "LEAVERS"}])
 async def test_user_and_group_names_ignore_case_by_default(tmp_path: Path, headers: dict[str, str]) -> None:
     access = AccessConfig("proxy", DENIAL, proxies=LOOPBACK)
@@ -141,6 +146,7 @@ async def test_user_and_group_names_ignore_case_by_default(tmp_path: Path, heade
         await site.text("/api/v1/clusters/prod", headers=headers)
 
 
+@pytest.mark.gate
 @READS
 async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
     async with site.client.post("/account/tokens", data=TOKEN, headers=ADA | OURS) as made:
@@ -156,6 +162,7 @@ async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
         assert answer.status == 403
 
 
+@pytest.mark.gate
 async def test_websocket_behind_the_proxy_is_closed_periodically(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

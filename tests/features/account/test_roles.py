@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from tests.support.website.signed import by_password, sign_in, user
 from tests.support.website.site import running_site
 from zkdash.access.permissions import Grant, Permissions, Role
@@ -36,6 +38,7 @@ def test_role_that_does_not_cover_all_znodes_is_an_exception() -> None:
     ]
 
 
+@pytest.mark.gate
 async def test_page_lists_only_exceptions(tmp_path: Path) -> None:
     access = by_password(tmp_path, user("root"), user("ada"))
     exception = GrantConfig("prod", role="operator", users=("ada",), clusters=("prod",))

@@ -74,6 +74,7 @@ async def test_sign_in_returns_to_the_requested_page(site: Site) -> None:
     assert await actions(site) == [("sign-in", "ada", "")]
 
 
+@pytest.mark.gate
 async def test_session_cookie_is_limited_to_zkdash(site: Site) -> None:
     cookie = (await sign_in(site, "ada")).cookies[COOKIE]
     assert (cookie["httponly"], cookie["samesite"], cookie["path"], cookie["secure"]) == (True, "Lax", "/", "")
@@ -82,6 +83,7 @@ async def test_session_cookie_is_limited_to_zkdash(site: Site) -> None:
     assert stored == [hash_secret(cookie.value)]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("base_path", "name", "path"),
     [("", "__Host-zkdash-session", "/"), ("/zkdash", "__Secure-zkdash-session", "/zkdash/")],
@@ -99,6 +101,7 @@ async def test_session_cookie_requires_tls_behind_tls(tmp_path: Path, base_path:
     set_base_path("")
 
 
+@pytest.mark.gate
 async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> None:
     texts = set()
     for name, password in (("ada", "wrong horse"), ("eve", PASSWORD)):
@@ -111,6 +114,7 @@ async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> 
     assert await status_of(site, "/") == 303
 
 
+@pytest.mark.gate
 @pytest.mark.long
 async def test_checking_an_unknown_user_takes_as_long_as_a_known_one(tmp_path: Path) -> None:
     from zkdash.access.passwords import Passwords, hash_password
@@ -127,6 +131,7 @@ async def test_checking_an_unknown_user_takes_as_long_as_a_known_one(tmp_path: P
     assert min(took["eve"]) > 0.3 * min(took["ada"])
 
 
+@pytest.mark.gate
 async def test_every_sign_in_starts_a_new_session(site: Site) -> None:
     answer = await sign_in(site, "ada", Cookie=f"{COOKIE}=planted")
     first = answer.cookies[COOKIE].value
@@ -138,6 +143,7 @@ async def test_every_sign_in_starts_a_new_session(site: Site) -> None:
     ]  # the old one has ended
 
 
+@pytest.mark.gate
 @READS
 async def test_sign_in_and_out_are_refused_from_another_site(shared_site: Site) -> None:
     before = await actions(shared_site)
@@ -162,6 +168,7 @@ def test_sign_in_redirects_only_to_own_pages(wanted: str) -> None:
     assert safe_return_url(wanted) == "/"
 
 
+@pytest.mark.gate
 @READS
 async def test_return_url_of_another_site_is_ignored(shared_site: Site) -> None:
     answer = await sign_in(shared_site, "ada", after="//evil.example")
@@ -170,6 +177,7 @@ async def test_return_url_of_another_site_is_ignored(shared_site: Site) -> None:
     assert answer.headers["Location"] == "/"
 
 
+@pytest.mark.gate
 async def test_sign_out_ends_the_session(site: Site) -> None:
     await sign_in(site, "ada")
     secret = cookie_of(site)
@@ -181,6 +189,7 @@ async def test_sign_out_ends_the_session(site: Site) -> None:
     assert [what for what, _, _ in await actions(site)] == ["sign-in", "sign-out"]
 
 
+@pytest.mark.gate
 @READS
 async def test_anonymous_request_gets_a_redirect_or_json(shared_site: Site) -> None:
     assert await status_of(shared_site, "/alerts") == 303
@@ -205,6 +214,7 @@ async def test_anonymous_request_gets_a_redirect_or_json(shared_site: Site) -> N
     await shared_site.text("/healthz")
 
 
+@pytest.mark.gate
 async def test_sessions_survive_a_restart_until_they_expire(site: Site) -> None:
     await sign_in(site, "ada")
     again = Sessions(site.platform.store)
@@ -223,6 +233,7 @@ async def test_sessions_survive_a_restart_until_they_expire(site: Site) -> None:
     assert await status_of(site, "/") == 200
 
 
+@pytest.mark.gate
 async def test_expired_sessions_are_removed(site: Site) -> None:
     await sign_in(site, "ada")
     site.platform.access.sessions.find(cookie_of(site)).ends_at = 1
@@ -249,6 +260,7 @@ async def test_changed_password_and_removed_user_end_sessions_and_websockets(sit
     assert_faster(seconds, 5)
 
 
+@pytest.mark.gate
 async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:
     await sign_in(site, "bob")
     pages, stream = await site.listen("/"), await site.client.ws_connect("/api/v1/events/stream")
@@ -269,6 +281,7 @@ async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:
     assert len(site.client.app[SESSIONS]._admission_by_socket) == 1  # type: ignore[union-attr]  # as above
 
 
+@pytest.mark.gate
 async def test_changed_users_file_is_loaded_unless_invalid(site: Site, tmp_path: Path) -> None:
     path = tmp_path / "users"
     path.write_text("broken")
@@ -282,6 +295,7 @@ async def test_changed_users_file_is_loaded_unless_invalid(site: Site, tmp_path:
     assert not site.platform.access.users.trouble
 
 
+@pytest.mark.gate
 async def test_failed_sign_ins_delay_even_the_right_password(site: Site) -> None:
     now = 0.0
     site.platform.access.throttle = Throttle(lambda: now)
@@ -294,6 +308,7 @@ async def test_failed_sign_ins_delay_even_the_right_password(site: Site) -> None
     assert (await sign_in(site, "ada")).status == 303
 
 
+@pytest.mark.gate
 async def test_overload_does_not_count_as_failed_sign_in(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as overload:
         overload.setattr(passwords, "MAX_WAITING_PASSWORDS", 0)
@@ -302,11 +317,13 @@ async def test_overload_does_not_count_as_failed_sign_in(site: Site, monkeypatch
     assert (await sign_in(site, "ada")).status == 303
 
 
+@pytest.mark.gate
 async def test_passwords_that_wait_are_refused_when_zkdash_stops(site: Site) -> None:
     site.platform.access.passwords.close()
     assert (await sign_in(site, "ada")).status == 503
 
 
+@pytest.mark.gate
 async def test_flood_of_sign_ins_does_not_block_known_addresses(site: Site) -> None:
     assert (await sign_in(site, "ada")).status == 303
     site.platform.access.passwords._waiting_counts[PasswordQueue.NEW] = passwords.MAX_WAITING_PASSWORDS
@@ -314,6 +331,7 @@ async def test_flood_of_sign_ins_does_not_block_known_addresses(site: Site) -> N
     assert (await sign_in(site, "ada")).status == 303
 
 
+@pytest.mark.gate
 async def test_identifying_a_user_waits_for_no_database_or_thread(site: Site) -> None:
     await sign_in(site, "ada")
     request = make_mocked_request("GET", "/", headers={"Cookie": f"{COOKIE}={cookie_of(site)}"})
@@ -322,6 +340,7 @@ async def test_identifying_a_user_waits_for_no_database_or_thread(site: Site) ->
     assert finished.value.value.name == "ada"
 
 
+@pytest.mark.gate
 async def test_users_can_list_and_end_their_sessions(site: Site) -> None:
     await sign_in(site, "ada", **{"User-Agent": "curl <b>of the office</b>"})
     site.client.session.cookie_jar.clear()
@@ -338,6 +357,7 @@ async def test_users_can_list_and_end_their_sessions(site: Site) -> None:
     assert (answer.headers["Location"], site.platform.access.sessions.list_entries()) == ("/sign-in", [])
 
 
+@pytest.mark.gate
 async def test_only_admins_end_the_sessions_of_others(site: Site) -> None:
     await sign_in(site, "ada")
     (hers,) = site.platform.access.sessions.list_entries("ada")
@@ -354,6 +374,7 @@ async def test_only_admins_end_the_sessions_of_others(site: Site) -> None:
     assert (await actions(site))[-1] == ("session-end", "root", "ada")
 
 
+@pytest.mark.gate
 async def test_account_pages_do_not_exist_without_sign_in(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod") as site:
         assert "sign-in is disabled" in await site.text("/account", 404)
@@ -363,6 +384,7 @@ async def test_account_pages_do_not_exist_without_sign_in(tmp_path: Path) -> Non
         assert "/sign-out" not in page
 
 
+@pytest.mark.gate
 async def test_viewers_cannot_create_silences(tmp_path: Path) -> None:
     web = WebConfig(without_sign_in="anyone may look")
     async with running_site(tmp_path, "prod", web=web) as site:
@@ -384,6 +406,7 @@ def test_user_agent_is_shown_as_browser_and_system() -> None:
     ] == ["Chrome on Linux", "Edge on Linux", "Firefox on Windows", "curl/8.5", "–"]
 
 
+@pytest.mark.gate
 @READS
 async def test_open_page_alone_does_not_keep_a_session_active(shared_site: Site) -> None:
     await sign_in(shared_site, "ada")
@@ -397,6 +420,7 @@ async def test_open_page_alone_does_not_keep_a_session_active(shared_site: Site)
     assert session.seen_at > before
 
 
+@pytest.mark.gate
 async def test_number_of_sessions_per_user_is_limited(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "MAX_SESSIONS_PER_PERSON", 2)
     for _ in range(3):
@@ -405,6 +429,7 @@ async def test_number_of_sessions_per_user_is_limited(site: Site, monkeypatch: p
     assert len(site.platform.access.sessions.list_entries("ada")) == 2
 
 
+@pytest.mark.gate
 async def test_groups_come_from_the_users_file_at_every_request(site: Site, tmp_path: Path) -> None:
     await sign_in(site, "ada")
     assert "operator" in await site.text("/account")

@@ -143,6 +143,7 @@ async def test_overview_does_not_call_a_flapping_cause_firing(site):
     assert "Flapping, but not firing right now: " in html
 
 
+@pytest.mark.gate
 async def test_acknowledging_a_server_does_not_cover_the_outage_and_undo_keeps_it(site):
     await report_rule(site, "a", "server-down")
     await report_rule(site, "a", "no-leader")
@@ -184,6 +185,7 @@ async def post(site, action, **fields):
     return response.status, await response.text()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", ["server-down", "sync-timeout"], ids=["alert", "outage"])
 async def test_every_acknowledgement_and_its_note_stay(site, name):
     await report_rule(site, "a", name)

@@ -253,6 +253,7 @@ async def test_lost_clusters_are_not_hidden_behind_one_that_never_worked(tmp_pat
             assert f'href="/alerts/silences/new?clusters=lab&amp;about={incident.id}">Silence' in await site.text(page)
 
 
+@pytest.mark.gate
 async def test_an_incident_of_several_clusters_silences_all_of_them(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     one = await incident(site)
@@ -590,6 +591,7 @@ async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
     assert "Notification resent." in await site.text(where)
 
 
+@pytest.mark.gate
 @READS
 async def test_preview_lists_the_messages_that_would_have_been_sent(shared_site: Site) -> None:
     first_visit = await shared_site.text("/alerts/routes/ops")

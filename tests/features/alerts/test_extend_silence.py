@@ -82,6 +82,7 @@ async def test_extension_is_published_for_open_pages_and_other_replicas(site: Si
     await until(published.is_set)
 
 
+@pytest.mark.gate
 @READS
 async def test_invalid_durations_change_nothing(shared_site: Site) -> None:
     silence = await add_silence(shared_site)

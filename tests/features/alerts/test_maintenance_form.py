@@ -206,6 +206,7 @@ async def test_past_occurrences_keep_their_times_when_a_recurring_maintenance_mo
     assert successor.starts_at >= ended.ended_at >= NOW
 
 
+@pytest.mark.gate
 async def test_weekly_maintenance_cannot_be_moved_to_a_day_on_which_it_would_not_occur(site):
     weekly = await plan_yesterday(site, window="Sun 02:00-03:00 UTC", ends_at=None)
     tuesday = await open_form(site, weekly) | {"start": "2034-01-03T02:00", "end": "2034-01-03T03:00"}
@@ -225,6 +226,7 @@ async def test_edit_does_not_overwrite_that_of_somebody_else_unasked(site):
     assert (await site.platform.alerts.silence(begun.id)).public_message == "Theirs."
 
 
+@pytest.mark.gate
 async def test_feed_reports_a_corrected_message_as_an_update(site):
     pages = (StatusConfig("shop", ("orders",), "Acme Shop"),)
     site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))

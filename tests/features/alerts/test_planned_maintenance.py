@@ -77,7 +77,7 @@ async def read_part(site, url, element_id, tag):
 # Creating it
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_form_and_api_create_maintenance_that_is_listed_and_audited(site):
     await site.client.post("/alerts/maintenance", data=FORM | {"public_message": MESSAGE}, headers=OURS)
     await site.client.post("/api/v1/silences", json=BODY | {"maintenance": True, "public_message": MESSAGE})
@@ -151,6 +151,7 @@ async def test_hint_names_only_what_the_user_may_know(site_with_users):
         assert "don't operate" in await refused.text()
 
 
+@pytest.mark.gate
 async def test_hint_leaves_out_team_views_whose_links_do_not_work(site_with_users):
     site = site_with_users
     preview = f"/alerts/maintenance/preview?end={TOMORROW}&clusters=orders"
@@ -174,6 +175,7 @@ async def test_hint_says_what_is_not_excused(site):
     assert "Also on these servers: billing" not in await read(site.client, f"{preview},billing")
 
 
+@pytest.mark.gate
 async def test_it_works_while_the_database_is_away(site):
     await site.settled()
     with away(site.platform.store):

@@ -92,6 +92,7 @@ async def test_page_of_a_second_dead_server_is_about_that_one(site):
     assert ("ssh -- zk5" in second, "ssh -- zk4" in second, "Silenced" in second) == (True, False, False)
 
 
+@pytest.mark.gate
 async def test_servers_are_only_offered_for_one_ensemble_that_has_several(site):
     form = await site.text("/alerts/silences/new?clusters=a&subjects=zk2,kafka+/kafka")
     assert (list_checked(form, "what"), list_checked(form, "servers")) == (["servers"], ["zk2:2181"])

@@ -267,7 +267,7 @@ def real(zkdash: ZkDashProcess, address: str) -> str:
     return address.replace("DELIVERY", zkdash.api("/deliveries")["deliveries"][-1]["id"])
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_the_document_is_valid_openapi() -> None:
     from openapi_spec_validator import OpenAPIV31SpecValidator  # imported here because it takes half a second
 
@@ -482,6 +482,7 @@ def test_children_are_paged(zkdash: ZkDashProcess) -> None:
     assert second["stat"]["num_children"] == 3
 
 
+@pytest.mark.main_way
 def test_api_page_lists_every_operation_and_schema(zkdash: ZkDashProcess) -> None:
     page = zkdash.get("/api/docs").text
     for path, item in api_document()["paths"].items():

@@ -80,6 +80,7 @@ async def test_figures_equal_those_of_each_clusters_own_charts(own_site, since):
             assert Page(printed).line == f"Average {average} Peak {peak}"
 
 
+@pytest.mark.main_way
 @READS
 async def test_same_top_five_are_in_every_chart_and_the_others_are_a_band(shared_site):
     page = await shared_site.text(URL)

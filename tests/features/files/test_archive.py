@@ -38,7 +38,7 @@ def check_all_moments(recording: Recording) -> None:
         assert moment.tree.count_descendants("/") == len(list(moment.tree.walk())) - 1
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_each_moment_is_what_a_client_read(recording: Recording) -> None:
     check_all_moments(recording)
 

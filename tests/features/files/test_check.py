@@ -129,7 +129,7 @@ def test_missing_last_log_is_not_called_complete_if_a_snapshot_shows_it(recordin
     assert not result.has_everything
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_command_names_the_best_server_and_changes_nothing(
     recording: Recording, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -199,7 +199,7 @@ def test_separate_log_folder_is_found(recording: Recording, tmp_path: Path, caps
     assert "specify it with --logs" in report(data)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("contents", "message"),
     [

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from tests.support.builders.made_up_log import MadeUpLog
 from zkdash.access.permissions import OPERATOR_OF_ALL, ZnodePermissions
 from zkdash.common.progress import no_progress
@@ -32,6 +34,7 @@ def list_paths(page: TransactionPage) -> list[str]:
     return [change.path for row in page.rows for change in row.changes]
 
 
+@pytest.mark.gate
 def test_pages_have_every_transaction_once(tmp_path: Path) -> None:
     log = MadeUpLog()
     log.create("/counter")

@@ -158,6 +158,7 @@ async def test_moment_without_proof_says_so(site: Site) -> None:
     assert "No digest to verify it The last transactions may never have been committed" in page.text
 
 
+@pytest.mark.gate
 async def test_time_leads_to_its_moment_or_is_not_known(site: Site) -> None:
     page = await fetch(site, f"/files?folder=backup&at=2025-12-24T03:00:{BEFORE_DELETION:02}.500")
     assert f"backup at {BEFORE_DELETION:#x}" in page.text
@@ -256,6 +257,7 @@ async def test_credentials_of_the_cluster_open_znodes(site: Site) -> None:
     assert (await fetch(site, f"/clusters/{BEFORE}/znodes/vault")).status == 403
 
 
+@pytest.mark.gate
 async def test_ignoring_acls_shows_znodes_but_no_password_hashes(site: Site) -> None:
     assert await find_markers(site, ADMIN, WITHOUT_CLUSTER, "loose") == {"zqdenied", "zqvault", "zqname"}
 

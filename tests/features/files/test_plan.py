@@ -164,6 +164,7 @@ def test_later_deletions_are_not_another_history(check, has_later_snapshot):
     assert said.endswith("exit 0")
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("has_later_snapshot", [False, True])
 @pytest.mark.parametrize("change", [("create", "/app/9"), ("set", "/app/1", b"new"), ("delete", "/app/1")], ids=str)
 def test_servers_that_went_on_from_an_old_backup_have_another_history(check, change, has_later_snapshot):
@@ -541,6 +542,7 @@ def make_next_epoch():
     return log
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("others", ["have written", "have purged", "are idle"])
 @pytest.mark.parametrize("change", [("create", "/ghost"), ("set", "/app/1", b"new"), ("delete", "/app/1")], ids=str)
 def test_later_epoch_beats_uncommitted_writes(check, change, others):
@@ -636,6 +638,7 @@ def write_cluster(ids, *, begins_after_ms=0, member=""):
             write_ids(**{name: myid})
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("ids", "other_ids", "begins_after_ms", "other_member", "is_one_ensemble"),
     [

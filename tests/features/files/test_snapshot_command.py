@@ -64,7 +64,7 @@ def test_running_client_loses_its_session_and_its_lock(tmp_path: Path) -> None:
         assert holder.get_children("/lock") == []
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_snapshot_is_private_and_has_the_moment(
     recording: Recording, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -267,6 +267,7 @@ async def test_rolling_restart_says_wait_before_it_begins(
     assert "Wait: the quorum TLS certificate of zk1:2181 has expired" in text
 
 
+@pytest.mark.gate
 async def test_renewed_certificate_between_the_servers_is_noticed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -50,12 +50,13 @@ async def gallery(tmp_path: Path) -> AsyncIterator[str]:
         yield await site.text("/components")
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_every_macro_is_shown() -> None:
     shown = called("help/gallery.html")
     assert [(sheet, macro) for sheet, macro in macros() if macro not in shown | called(sheet)] == []
 
 
+@pytest.mark.gate
 async def test_every_state_is_shown(gallery: str) -> None:
     assert "Swimlane" in gallery
     for begins, states in STATES.items():

@@ -39,7 +39,7 @@ def find_alert(site, name):
     return site.platform.alerts.current.get(name).groups[0].first
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_seven_paths_of_a_dead_server_have_one_card(site):
     await lose(site, *PATHS)
     await site.settled()

@@ -77,6 +77,7 @@ async def test_rail_says_how_many_more_clusters_need_attention(site: Site) -> No
     assert 'href="/">3 more</a>' in page
 
 
+@pytest.mark.gate
 @READS
 async def test_sidebar_lists_problems_and_pinned_clusters(shared_site: Site) -> None:
     shared_site.client.session.cookie_jar.update_cookies(

@@ -146,7 +146,7 @@ async def test_the_chosen_grouping_applies_to_overview_and_sidebar_and_follows_t
     assert 'id="find"' not in page
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_many_clusters_are_summarised_by_tag_and_lost_together_by_tag(site: Site) -> None:
     names = [f"zk{number}" for number in range(10)]
     add_connected(site, *names)

@@ -95,6 +95,7 @@ async def test_pages_name_the_clusters_that_notify_nobody(site: Site) -> None:
     assert [await read_unheard(site, path) for path in PAGES] == [""] * 3
 
 
+@pytest.mark.gate
 async def test_notice_is_only_hidden_for_the_chosen_cluster_also_on_an_open_page(site: Site) -> None:
     assert await read_unheard(site, "/") == "test, zqrival"
     keys = re.search('name="keys" value="([^"]+)"', await site.text("/clusters/test"))[1]

@@ -297,6 +297,7 @@ async def test_an_open_page_shows_new_changes(site: Site) -> None:
         await message_with(socket, "/fresh")
 
 
+@pytest.mark.gate
 async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
     day = 86_400_000
     await record(site, change("/a", Operation.SEEN, b"1", NOW - 99 * day))
@@ -323,6 +324,7 @@ async def test_a_parent_whose_children_were_counted_keeps_its_last_state(site: S
         assert [row["path"] for row in await queries.find_existing_znodes(connection, "prod", "/a")] == ["/a"]
 
 
+@pytest.mark.gate
 async def test_past_with_only_counted_children_is_marked_incomplete(site: Site) -> None:
     await record(site, *(change(path, Operation.CREATE, b"1", NOW - 9000) for path in ("/a", "/a/b")))
     await record(site, change("/a", Operation.CHILDREN, at=NOW - 7000, since=NOW - 8000, writes=200))

@@ -51,6 +51,7 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
     assert size == 5 * queries.ROW_BYTES + 3
 
 
+@pytest.mark.gate
 async def test_only_paths_that_the_index_refuses_are_shortened(store: Store) -> None:
     all_paths = ["/a", LONG_PATH, LONG_PATH + "2", "/a/" + "x" * 6_000, "/b"]
     made = [change(path, Operation.CREATE, 1) for path in all_paths] + [change(LONG_PATH, Operation.DELETE, None)]

@@ -47,6 +47,7 @@ async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, mon
     assert await find_ids(store, "busy") == busy[-4:]
 
 
+@pytest.mark.gate
 async def test_losses_are_found_among_those_of_thousands_of_former_neighbours(store: Store) -> None:
     ids = await add_losses(store, "neighbour-7", 1)
     await add_losses(store, "neighbour-8", 1)

@@ -477,6 +477,7 @@ async def test_two_commits_at_once_are_not_started(store: Store) -> None:
         assert len(await ensemble.losses()) == 1
 
 
+@pytest.mark.gate
 async def test_firing_rule_is_kept_after_a_restart_until_the_losses_are_known(store: Store) -> None:
     async with following(store, firing=(("prod", "sessions-lost", "", Severity.WARNING, T0 - 60_000),)) as ensemble:
         for _ in range(5):
@@ -734,6 +735,7 @@ async def test_counter_adds_nothing_where_sessions_are_listed(store: Store, monk
         assert [loss["number"] for loss in await ensemble.losses()] == [3]
 
 
+@pytest.mark.gate
 async def test_counted_health_checks_alert_nobody_but_hide_no_burst(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -794,6 +796,7 @@ async def test_observer_needs_no_list_of_sessions(store: Store, monkeypatch: pyt
         assert leader.followed.coverage.visibility.checked_since is None, "it doesn't listen any more"
 
 
+@pytest.mark.gate
 async def test_harmless_sessions_are_one_row_without_an_event(store: Store) -> None:
     async with following(store) as ensemble:
         for session in range(1, 31):

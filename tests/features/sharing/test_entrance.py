@@ -13,7 +13,7 @@ from zkdash.features.sharing import entrance
 from zkdash.features.sharing.service import SHARING
 from zkdash.store.access import AuditFilter
 
-pytestmark = READS
+pytestmark = [pytest.mark.gate, READS]
 CLIENT = "127.0.0.1"
 OWN_PAGE = {"Sec-Fetch-Site": "same-origin"}
 

@@ -16,6 +16,8 @@ from tests.support.website.site import running_site
 from zkdash.access.policies import ReaderPolicy
 from zkdash.store.schema import shares
 
+pytestmark = pytest.mark.gate
+
 CLUSTERS = ("payroll", "shop-eu", "shop-us")
 OF_NEIGHBOUR = ("payroll", "payroll-pager", "salaries")
 IN_NO_LINK = ("-pager", "salaries", "restarting it")

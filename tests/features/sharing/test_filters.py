@@ -19,6 +19,8 @@ from tests.support.website.share_links import date_back_links, share, share_as_o
 from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:

@@ -13,6 +13,8 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.store.schema import shares
 
+pytestmark = pytest.mark.gate
+
 FLEET = (
     section("a", "zk1") + "label = Orders dc=fra\n",
     section("b", "zk2", tags="env=prod") + "label = Ledger dc!=ams\n",

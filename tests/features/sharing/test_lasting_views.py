@@ -128,7 +128,7 @@ async def list_link_actions(site):
 # Editing
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_owner_edits_a_view_under_the_same_url(site, ada, reader):
     link = await share_team_view(ada, "kafka-eu")
     await change_rows(site, edition=SECOND_EDITION)
@@ -176,6 +176,7 @@ async def test_cluster_that_the_owner_has_lost_is_not_dropped_unnoticed(site, ad
     assert "This view belongs to ada" in await read_words(root, "/shares/1/edit")
 
 
+@pytest.mark.gate
 async def test_revoked_link_cannot_be_changed(site, ada, root):
     await share_team_view(ada, "kafka-eu")
     stale = await site.find(SHARING).links.get(1)
@@ -267,6 +268,7 @@ async def test_only_an_explicit_choice_lifts_the_limit(site, ada, root, reader):
     assert await list_paths(site, link) == list(PATHS)
 
 
+@pytest.mark.gate
 async def test_admin_with_a_denial_gains_nothing_by_a_new_url(site, root):
     change_grants(site, ADMINS, OPERATOR, replace(NO_KEYS, users=("root",)))
     async with browser(site, "bob") as bob:
@@ -440,6 +442,7 @@ async def test_declared_view_hides_what_is_denied_to_anybody_unless_it_lists_tha
     assert await list_shown("/kafka", "/kafka/keys") == ONLY_KAFKA
 
 
+@pytest.mark.gate
 async def test_list_names_no_owner_for_the_paths_of_a_declared_view(site, root):
     declare(site, ViewConfig("support", ("kafka-*",), new_secret(), paths=("/kafka",)))
 

@@ -15,6 +15,8 @@ from zkdash.common.spans import DAY_MS
 from zkdash.config.web import SharingConfig
 from zkdash.web.core import SHARE_LINKS
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 async def site(tmp_path):

@@ -17,7 +17,7 @@ from tests.support.website.share_links import share
 from tests.support.website.site import READS, Site, running_site
 from zkdash.store.schema import shares
 
-pytestmark = READS
+pytestmark = [pytest.mark.gate, READS]
 SNAPSHOTS = json.loads(lzma.decompress((Path(__file__).parents[2] / "data/shared_snapshots.json.xz").read_bytes()))
 """The columns that each version has stored, by the size of the fleet (7 or 17 clusters) and the URL.
 

@@ -19,7 +19,7 @@ from zkdash.access.permissions import Role
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE
 
-pytestmark = READS
+pytestmark = [pytest.mark.gate, READS]
 HOST = "db.internal"
 STORE_ERROR = f"the PostgreSQL database zkdash at {HOST}:5432: connection refused"
 FORM = {"of": "/", "lasts": "7d", "kind": "live"}

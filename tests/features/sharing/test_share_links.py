@@ -99,6 +99,7 @@ async def test_a_link_opens_one_view_without_signing_in(site: Site) -> None:
     assert "Session timeout" in text
 
 
+@pytest.mark.gate
 @READS
 async def test_shared_view_has_no_links_to_other_pages(site: Site) -> None:
     maker = site.platform.access.person
@@ -114,6 +115,7 @@ async def test_shared_view_has_no_links_to_other_pages(site: Site) -> None:
             assert "<button" not in text
 
 
+@pytest.mark.gate
 @READS
 @pytest.mark.parametrize("page", ["", "/changes", "/charts", "/losses", "/usage"])
 async def test_shared_view_has_the_styles_of_its_page(site: Site, page: str) -> None:
@@ -124,6 +126,7 @@ async def test_shared_view_has_the_styles_of_its_page(site: Site, page: str) -> 
     assert set(expected) <= set(map(get_assets().url, SHARED_STYLESHEETS))
 
 
+@pytest.mark.gate
 @READS
 @pytest.mark.parametrize(
     ("of", "kept", "left_out"),
@@ -139,6 +142,7 @@ async def test_shared_view_leaves_out_numbers_that_links_of_earlier_versions_did
     assert [each for each in (kept, *left_out) if each in shared] == [kept]
 
 
+@pytest.mark.gate
 @READS
 async def test_pages_that_cannot_be_shared_are_rejected(site: Site) -> None:
     for of in (
@@ -166,6 +170,7 @@ def test_a_shared_comparison_is_limited_to_its_clusters(sides: str) -> None:
     assert find_scope(make_mocked_request("GET", f"/compare?{sides}"), ShareMode.SNAPSHOT) == Scope(("a", "b"))
 
 
+@pytest.mark.gate
 @READS
 async def test_invalid_form_creates_no_link(site: Site) -> None:
     for wrong in ({"lasts": "8y"}, {"kind": "odd"}, {"title": "x" * 500}, {"password": "x" * 500}):
@@ -174,6 +179,7 @@ async def test_invalid_form_creates_no_link(site: Site) -> None:
         assert (refused.status, "The link wasn't created." in await refused.text()) == (400, True), wrong
 
 
+@pytest.mark.gate
 @READS
 async def test_viewers_cannot_share_pages(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER, "prod")
@@ -182,12 +188,14 @@ async def test_viewers_cannot_share_pages(site: Site) -> None:
     assert refused.status == 403
 
 
+@pytest.mark.gate
 @READS
 async def test_link_shows_no_more_than_its_creator_may_see(site: Site) -> None:
     text = await site.text(await share(site, "/clusters/prod"))
     assert "hidden" not in re.sub(r"visually-hidden|aria-hidden|\bhidden\b(?= hx)", "", text)
 
 
+@pytest.mark.gate
 async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site) -> None:
     own_site.add(config_of("prod", record=("/",)))
     at = now_ms()
@@ -209,6 +217,7 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
     assert restored.count("<td>Created</td>") == 2
 
 
+@pytest.mark.gate
 @READS
 async def test_only_operators_can_share_a_cluster(site: Site) -> None:
     grants = {Grant("one", Role.OPERATOR, clusters=("prod",)), Grant("two", Role.VIEWER, clusters=("hidden",))}
@@ -228,6 +237,7 @@ async def over(site: Site, link: str) -> None:
     assert await site.text(f"{link}/live", 410) == never
 
 
+@pytest.mark.gate
 @READS
 async def test_all_invalid_links_get_the_same_response(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     link = await share(site, "/clusters/prod")
@@ -243,6 +253,7 @@ async def test_all_invalid_links_get_the_same_response(site: Site, monkeypatch: 
     await over(site, link)
 
 
+@pytest.mark.gate
 async def test_a_revoked_link_shows_nothing(own_site: Site) -> None:
     link = await share(own_site, "/clusters/prod", "fixed")
     own_site.platform.access.person = someone(Role.OPERATOR, "prod")
@@ -253,6 +264,7 @@ async def test_a_revoked_link_shows_nothing(own_site: Site) -> None:
     await over(own_site, link)
 
 
+@pytest.mark.gate
 async def test_links_of_other_users_are_hidden(own_site: Site) -> None:
     await share(own_site, "/clusters/prod")
     own_site.platform.access.person = other = someone(Role.OPERATOR, "prod")
@@ -265,6 +277,7 @@ async def test_links_of_other_users_are_hidden(own_site: Site) -> None:
     assert (await own_site.client.post("/shares/1/revoke", headers={"Sec-Fetch-Site": "same-origin"})).status == 200
 
 
+@pytest.mark.gate
 async def test_snapshot_link_does_not_change(own_site: Site) -> None:
     link = await share(own_site, "/", "fixed")
     before = await own_site.text(link)
@@ -276,6 +289,7 @@ async def test_snapshot_link_does_not_change(own_site: Site) -> None:
     await own_site.text(f"{link}/live", 410)
 
 
+@pytest.mark.gate
 async def test_live_view_shows_the_present_state(own_site: Site) -> None:
     link = await share(own_site, "/")
     assert 'data-state="CONNECTED"' in await own_site.text(link)
@@ -288,6 +302,7 @@ async def test_live_view_shows_the_present_state(own_site: Site) -> None:
         await message_with(socket, "This link has expired")
 
 
+@pytest.mark.gate
 async def test_revoking_a_link_closes_its_open_pages(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(viewer, "FIGURES_INTERVAL_S", 3600.0)  # so that no page notices it by redrawing
     maker, link = own_site.platform.access.person, await share(own_site, "/clusters/prod")
@@ -299,6 +314,7 @@ async def test_revoking_a_link_closes_its_open_pages(own_site: Site, monkeypatch
         assert (await socket.receive(timeout=patience_s())).type is WSMsgType.CLOSE
 
 
+@pytest.mark.gate
 async def test_revoking_a_link_does_not_wait_for_a_rendering(own_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     hangs = asyncio.Event()
 
@@ -318,12 +334,14 @@ async def test_revoking_a_link_does_not_wait_for_a_rendering(own_site: Site, mon
         assert await close_code(socket) == 1008
 
 
+@pytest.mark.gate
 @READS
 async def test_a_page_of_another_site_does_not_listen(site: Site) -> None:
     link = await share(site, "/")
     await site.text(f"{link}/live", 403, headers={"Origin": "https://evil.example"})
 
 
+@pytest.mark.gate
 @READS
 async def test_link_asks_for_its_password(site: Site) -> None:
     link = await share(site, "/clusters/prod", password="sesame")
@@ -342,6 +360,7 @@ async def test_link_asks_for_its_password(site: Site) -> None:
     await site.text(f"{link}/live")
 
 
+@pytest.mark.gate
 @READS
 async def test_concurrent_requests_share_one_rendering(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "CONTENT_TTL_S", 60.0)
@@ -358,6 +377,7 @@ async def test_concurrent_requests_share_one_rendering(site: Site, monkeypatch: 
     assert len(rendered) == 1
 
 
+@pytest.mark.gate
 @READS
 async def test_error_is_logged_without_the_token(
     site: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
@@ -374,6 +394,7 @@ async def test_error_is_logged_without_the_token(
     assert link.removeprefix("/s/") not in logged
 
 
+@pytest.mark.gate
 @READS
 async def test_view_is_not_rendered_before_the_password(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     link = await share(site, "/clusters/prod", password="sesame")
@@ -385,6 +406,7 @@ async def test_view_is_not_rendered_before_the_password(site: Site, monkeypatch:
     assert "Password required" in await site.text(link)
 
 
+@pytest.mark.gate
 @READS
 async def test_password_is_valid_for_one_link_only(site: Site) -> None:
     link = await share(site, "/clusters/prod", password="sesame")
@@ -397,6 +419,7 @@ async def test_password_is_valid_for_one_link_only(site: Site) -> None:
     assert "Password required" in await site.text(other, cookies={entrance.TICKET_COOKIE: ticket})
 
 
+@pytest.mark.gate
 @READS
 async def test_share_token_is_not_accepted_by_other_routes(site: Site) -> None:
     """Request every route with the token in each place where somebody might put it."""
@@ -422,6 +445,7 @@ async def test_share_token_is_not_accepted_by_other_routes(site: Site) -> None:
             assert given.status in (302, 303, 401), (method, path, given.status)
 
 
+@pytest.mark.gate
 @READS
 async def test_stored_hash_of_a_link_is_not_a_token(site: Site) -> None:
     link = await share(site, "/", password="sesame")
@@ -433,6 +457,7 @@ async def test_stored_hash_of_a_link_is_not_a_token(site: Site) -> None:
     assert "sesame" not in kept
 
 
+@pytest.mark.gate
 async def test_opening_a_link_is_counted_and_audited(own_site: Site) -> None:
     link = await share(own_site, "/")
     await own_site.text(link)
@@ -456,6 +481,7 @@ async def test_guessing_is_slowed_down() -> None:
     assert patience.delay_s("1.2.3.4") == 0
 
 
+@pytest.mark.gate
 async def test_share_link_includes_base_path(tmp_path: Path) -> None:
     config = WebConfig(base_path="/zkdash", public_url="https://tools.example.com/zkdash")
     async with running_site(tmp_path, "prod", web=config) as site:
@@ -471,6 +497,7 @@ async def test_share_link_includes_base_path(tmp_path: Path) -> None:
             set_base_path("")
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("of", ["/clusters/prod", "/"])
 async def test_fixed_view_expires_when_permissions_or_masking_change(own_site: Site, of: str) -> None:
     link, permissions_of = await share(own_site, of, "fixed"), own_site.platform.access.permissions_of
@@ -487,6 +514,7 @@ async def test_fixed_view_expires_when_permissions_or_masking_change(own_site: S
     await own_site.text(link)
 
 
+@pytest.mark.gate
 async def test_snapshot_from_before_1_0_works_unless_it_may_show_secrets_that_are_masked_now(own_site: Site) -> None:
     maker = own_site.platform.access.person
     link = await share(own_site, "/timeline?cluster=prod", "fixed")
@@ -511,6 +539,7 @@ async def test_snapshot_from_before_1_0_works_unless_it_may_show_secrets_that_ar
         assert (await own_site.client.post("/shares/1/release", **options)).status == 409
 
 
+@pytest.mark.gate
 @READS
 @pytest.mark.parametrize(
     ("of", "title"),
@@ -520,6 +549,7 @@ async def test_form_suggests_the_name_of_the_page_as_a_title(site: Site, of: str
     assert f'value="{title}"' in await site.text("/shares/new", params={"of": of})
 
 
+@pytest.mark.gate
 @READS
 @pytest.mark.parametrize(("page", "has_znodes"), [("/znodes/app", True), ("/znodes", False), ("", False)])
 async def test_team_view_that_is_shared_from_a_znode_includes_its_subtree(site: Site, page, has_znodes) -> None:

@@ -84,6 +84,7 @@ async def test_styles_end_with_the_link(site: Site) -> None:
     await site.text(f"{link}/snapshot.css", 410)
 
 
+@pytest.mark.gate
 def test_version_of_an_old_overview_is_recognized() -> None:
     unmarked = [snapshot for snapshot in list_released_snapshots() if not MARK.match(snapshot.content)]
     overviews = [snapshot for snapshot in unmarked if snapshot.address == "/"]

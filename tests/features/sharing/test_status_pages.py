@@ -111,7 +111,7 @@ async def test_badge_is_well_formed_with_any_title(site: Site) -> None:
         await site.text(f"/status/shop/badge.svg?cluster={name}", 404)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_the_feed_is_valid_atom(site: Site) -> None:
     await lose(site)
     async with site.client.get("/status/shop/feed.atom") as answer:

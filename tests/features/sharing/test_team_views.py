@@ -28,6 +28,8 @@ from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.team_views import TEAM_VIEWS
 from zkdash.web.core.urls import set_base_path
 
+pytestmark = pytest.mark.gate
+
 GRANTS = (
     GrantConfig("admins", role="admin", users=("root",)),
     GrantConfig("kafka", role="operator", users=("ada",), clusters=("kafka-*",)),

@@ -299,6 +299,7 @@ async def test_load_without_a_history_is_not_ruled_out(tmp_path: Path) -> None:
         assert "no baseline yet" in await site.text("/api/v1/clusters/a/slowness")
 
 
+@pytest.mark.gate
 async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         site.platform.config = replace(site.platform.config, rules=RulesConfig({"fsync": RuleConfig(100.0)}, {}))
@@ -313,6 +314,7 @@ async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
         assert "if there is no quorum of faster servers" in build_wording_from_rule(incident).affected
 
 
+@pytest.mark.gate
 async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         site.platform.config = replace(site.platform.config, rules=RulesConfig({"disk-stall": RuleConfig()}, {}))
@@ -326,6 +328,7 @@ async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_pat
         assert (incident.rule, incident.subject) == ("disk-stall", SERVERS[0])
 
 
+@pytest.mark.gate
 async def test_client_that_keeps_losing_its_connection_is_shown(site: Site, cluster: str) -> None:
     samples = rounds_of(cluster, 4, now_ms() - 60_000, packets_received=30.0, connection_revalidate_count=0.2)
 

@@ -68,6 +68,7 @@ async def test_dead_server_arrives_live_with_its_row_and_who_was_notified(site):
     assert "lane__incident" not in page
 
 
+@pytest.mark.gate
 async def test_pane_has_an_open_alert_at_once_and_a_row_only_vouches_for_the_time_range(site):
     await stop_server(site)
     await report_server(site, "a", "server-down", "zk3:2181", Severity.CRITICAL)
@@ -92,6 +93,7 @@ async def test_disconnect_at_the_failure_is_in_its_row_and_keeps_its_link(site):
     assert "a: disconnect<" in await site.text("/timeline?outage=5")
 
 
+@pytest.mark.gate
 async def test_each_period_can_be_paged_to_and_selected(site, monkeypatch):
     monkeypatch.setattr(outage_list, "OUTAGES_PER_PAGE", 1)
     await stop_server(site)

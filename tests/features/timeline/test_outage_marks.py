@@ -71,7 +71,7 @@ async def read_kinds(site: Site, *ids: int) -> list[str]:
     return [(await site.platform.outages.get(each)).kind for each in ids]
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 async def test_mark_changes_the_uptime_keeps_what_was_measured_and_can_be_taken_back(site: Site) -> None:
     measured = await fits_document(site, API)
     down_s, _ = await read_seconds_down_and_in_maintenance(site)
@@ -159,6 +159,7 @@ async def test_second_of_two_operators_sees_the_change_of_the_first(site: Site) 
     assert await read_kinds(site, 1) == ["planned"]
 
 
+@pytest.mark.gate
 async def test_paths_of_an_ensemble_are_marked_together_as_far_as_one_operates_them(site: Site) -> None:
     for name, duration_ms in (("kafka", 200_000), ("solr", 200_000), ("zqlonger", 900_000), ("zqapart", 200_000)):
         await record_past_outage(site, name, duration_ms)

@@ -21,7 +21,7 @@ def test_empty_value_differs_from_no_value(zkdash: ZkDashProcess) -> None:
     assert "<pre" not in page(zkdash, "/data/empty").text
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @pytest.mark.parametrize("query", ["", "?view=text", "?view=hex"])
 def test_script_in_data_stays_text(zkdash: ZkDashProcess, query: str) -> None:
     answer = page(zkdash, "/data/script", query=query)
@@ -30,7 +30,7 @@ def test_script_in_data_stays_text(zkdash: ZkDashProcess, query: str) -> None:
     assert "script-src 'self'" in answer.headers["content-security-policy"]
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_json_is_indented_without_changing_tokens(zkdash: ZkDashProcess) -> None:
     assert value(page(zkdash, "/data/json")) == (
         '{\n  "big": 12345678901234567890.50,\n  "a": 1,\n  "a": 2,\n  "h": "<b>"\n}'

@@ -30,7 +30,7 @@ def _readings(client: KazooClient) -> None:
         client.create(f"{ROOT}/readings/{name}", data, makepath=True)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 def test_compressed_data_can_be_viewed_and_downloaded_in_both_forms(zkdash: ZkDashProcess) -> None:
     answer = page(zkdash, "/readings/packed")
     assert value(answer) == '{\n  "a": "<script>"\n}'

@@ -105,6 +105,7 @@ def test_excerpt_splits_no_character(character, padding):
         assert "\\x" not in "".join(build_excerpt(value, start, end).values())
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "pack", [gzip.compress, zlib.compress, lz4.frame.compress, lambda data: bytes(cramjam.snappy.compress_raw(data))]
 )
@@ -123,7 +124,7 @@ def test_compressed_data_is_searched_as_displayed(pack: Callable[[bytes], bytes]
     assert not matcher.may_match_decompressed(text, stat(dataLength=100))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_searching_a_decompression_bomb_stops_at_the_limit() -> None:
     bomb = gzip.compress(b"needle" + bytes(50_000_000) + b"haystack")
     matcher = Matcher(parse_search({"data": "needle"}).search, 0)
@@ -136,6 +137,7 @@ def test_searching_a_decompression_bomb_stops_at_the_limit() -> None:
     )
 
 
+@pytest.mark.gate
 async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "unpack_layers", get_killed)
     container: Any = SimpleNamespace(name="prod", label="prod", config=None)
@@ -169,6 +171,7 @@ async def test_search_of_data_says_how_many_values_are_completely_masked(fields,
     job.close()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("text", "hits", "skipped"), [("first", 1, 0), ("last", 0, 1)])
 async def test_value_that_is_too_large_to_decompress_counts_as_skipped_unless_it_matches(text, hits, skipped) -> None:
     job = SearchJob(parse_search({"data": text}).search, (SimpleNamespace(name="prod", label="prod", config=None),))

@@ -12,7 +12,7 @@ from tests.support.network.faults import Proxy
 from tests.support.network.serving import serving_tcp
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_proxy_cuts_connections_however_late_they_came() -> None:
     for _ in range(200):
         with Proxy() as tarpit:

@@ -17,6 +17,8 @@ from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.website.api import SCHEMAS
 from tests.support.website.routes import api_document
 
+pytestmark = pytest.mark.gate
+
 ROLES = ("viewer", "operator", "admin")
 CONFIG = (
     """

@@ -123,7 +123,7 @@ def test_bars_fill_the_lane(lane: tuple[LaneSpan, ...]) -> None:
     assert made[-1].x + made[-1].width >= 99.99
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @given(st.lists(WORDS, min_size=41, max_size=120), st.integers(1, 1000), st.booleans())
 def test_a_flapping_cluster_is_drawn_in_few_bars_that_hide_no_loss(
     words: list[str], length: int, extends_to_present: bool

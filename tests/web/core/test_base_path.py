@@ -72,6 +72,7 @@ async def test_links_stay_below_base_path(site: Site) -> None:
     assert {f"{BASE}/", f"{BASE}/clusters/prod", f"{BASE}/timeline", f"{BASE}/api/docs"} < seen
 
 
+@pytest.mark.gate
 async def test_redirects_cookies_and_the_api_stay_below_base_path(site: Site) -> None:
     async with site.client.get("/") as answer:
         assert (answer.status, answer.url.path) == (200, f"{BASE}/")

@@ -30,7 +30,7 @@ from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.features.recorder.changes import Operation
 from zkdash.store.incidents import IncidentFilter
 
-pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("sqlite_without_thread")]
 
 HIDDEN = ("zqvault", "zqkafka", "zqanswer")
 """Parts of hidden znodes, applications and texts about them, and of what a receiver answered."""

@@ -53,6 +53,7 @@ def failing(site: Site, error: Exception, monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("zkdash.features.timeline.views.read_activity", lambda *_, **filters: find(**filters))
 
 
+@pytest.mark.gate
 @READS
 async def test_every_answer_has_the_security_headers(site: Site) -> None:
     pages = "/", "/timeline", "/alerts", "/clusters/a", "/nowhere", "/favicon.svg", "/live?page=/frame", "/api/nowhere"
@@ -67,6 +68,7 @@ async def test_every_answer_has_the_security_headers(site: Site) -> None:
             assert "aiohttp" not in answer.headers["Server"]
 
 
+@pytest.mark.gate
 @READS
 async def test_other_methods_are_not_allowed(site: Site) -> None:
     for path, method in product(("/", "/timeline", "/clusters/a", "/live"), METHODS):
@@ -76,6 +78,7 @@ async def test_other_methods_are_not_allowed(site: Site) -> None:
             assert "zkdash is read-only" in await answer.text()
 
 
+@pytest.mark.gate
 @READS
 async def test_head_is_answered_like_get(site: Site) -> None:
     async with site.client.head("/") as answer:
@@ -83,6 +86,7 @@ async def test_head_is_answered_like_get(site: Site) -> None:
         assert await answer.read() == b""
 
 
+@pytest.mark.gate
 @READS
 async def test_missing_page_has_a_link_to_the_overview(site: Site) -> None:
     text = await site.text("/nowhere", 404)
@@ -92,6 +96,7 @@ async def test_missing_page_has_a_link_to_the_overview(site: Site) -> None:
     assert "Cluster “nobody” not found" in await site.text("/clusters/nobody", 404)
 
 
+@pytest.mark.gate
 @READS
 async def test_htmx_receives_errors_as_fragments(site: Site) -> None:
     text = await site.text("/nowhere", 404, headers=HTMX)
@@ -99,6 +104,7 @@ async def test_htmx_receives_errors_as_fragments(site: Site) -> None:
     assert "<html" not in text
 
 
+@pytest.mark.gate
 @READS
 async def test_the_api_fails_with_problem_json(site: Site) -> None:
     async with site.client.get("/api/v1/nowhere") as answer:
@@ -125,6 +131,7 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
 ]
 
 
+@pytest.mark.gate
 @READS
 async def test_each_error_page_explains_the_problem(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     for error, status, message in FAILURES:
@@ -136,6 +143,7 @@ async def test_each_error_page_explains_the_problem(site: Site, monkeypatch: pyt
             assert part in text
 
 
+@pytest.mark.gate
 async def test_error_page_names_a_proven_outage_like_the_status(
     own_site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,6 +162,7 @@ async def test_error_page_names_a_proven_outage_like_the_status(
     assert f'"since":"{format_iso_time(SINCE)}"' in problem
 
 
+@pytest.mark.gate
 async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(
     own_site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -165,6 +174,7 @@ async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_nam
     assert "Orders of Europe has no server zk9:2181." in await own_site.text("/clusters/orders/servers/zk9:2181", 404)
 
 
+@pytest.mark.gate
 async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_site: Site) -> None:
     with away(own_site.platform.store):
         text = await own_site.text("/alerts/history", 503)
@@ -172,6 +182,7 @@ async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_sit
     assert "connection refused" in text
 
 
+@pytest.mark.gate
 @READS
 async def test_a_lost_cluster_is_named_with_its_state_and_since_when(
     site: Site, monkeypatch: pytest.MonkeyPatch
@@ -188,6 +199,7 @@ async def test_a_lost_cluster_is_named_with_its_state_and_since_when(
     assert (problem["cluster"], problem["state"], problem["since"]) == ("prod", "LOST", "2025-06-15T15:06:40.000Z")
 
 
+@pytest.mark.gate
 @READS
 async def test_internal_error_is_logged_with_the_reference_shown_to_the_user(
     site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
@@ -264,6 +276,7 @@ FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 TLS_PROXY = {"X-Forwarded-Proto": "https", "X-Forwarded-Host": "zk.example"}
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("public_url", "sent"),
     [
@@ -323,12 +336,14 @@ OF_OTHER_SITES: list[tuple[str, dict[str, str], int]] = [
 ]
 
 
+@pytest.mark.gate
 @READS
 async def test_pages_of_other_sites_can_only_link_here(site: Site) -> None:
     for path, sent, status in OF_OTHER_SITES:
         await site.text(path, status, headers=sent)
 
 
+@pytest.mark.gate
 async def test_badge_can_be_embedded_in_pages_of_other_sites(tmp_path: Path) -> None:
     embedded = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "no-cors", "Sec-Fetch-Dest": "image"}
     async with running_site(tmp_path, "a") as site:
@@ -343,6 +358,7 @@ def test_any_host_name_is_accepted_with_sign_in_unless_hosts_are_set() -> None:
     assert not is_known_host("zk.example", WebConfig(everywhere, ("other.example",)), signs_in=True)
 
 
+@pytest.mark.gate
 @READS
 async def test_unknown_host_is_rejected_except_for_health_checks(site: Site) -> None:
     text = await site.text("/", 421, headers={"Host": "rebound.evil.example"})
@@ -350,6 +366,7 @@ async def test_unknown_host_is_rejected_except_for_health_checks(site: Site) -> 
     await site.text("/healthz", headers={"Host": "rebound.evil.example"})
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("port", "policy"), [("", "max-age=31536000"), (":443", "max-age=31536000"), (":2180", None)])
 async def test_only_the_https_port_sends_strict_transport_security(tmp_path: Path, port, policy) -> None:
     config = WebConfig(public_url=f"https://zk.example.com{port}")

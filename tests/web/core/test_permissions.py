@@ -26,6 +26,7 @@ async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.mark.gate
 @READS
 async def test_every_route_declares_its_required_role(site: Site) -> None:
     router = site.client.server.app.router  # type: ignore[attr-defined]  # of a TestServer
@@ -37,6 +38,7 @@ async def test_every_route_declares_its_required_role(site: Site) -> None:
     assert routes == set(site.client.server.app[REQUIRED_ROLES]) == set(ROLES_OF_ROUTES)  # type: ignore[attr-defined]  # as above
 
 
+@pytest.mark.gate
 @READS
 async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
     site.platform.access.config = AccessConfig(sign_in="basic")
@@ -50,6 +52,7 @@ async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
             assert (answer.status, answer.headers["Location"]) == (303, f"/sign-in{after}")
 
 
+@pytest.mark.gate
 @READS
 async def test_denied_cluster_is_404(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER, "prod")
@@ -58,6 +61,7 @@ async def test_denied_cluster_is_404(site: Site) -> None:
     assert "Cluster “nowhere” not found." in await site.text("/clusters/nowhere", 404)
 
 
+@pytest.mark.gate
 @READS
 async def test_viewers_cannot_change_anything(site: Site, caplog: pytest.LogCaptureFixture) -> None:
     site.platform.access.person = someone(Role.VIEWER)
@@ -68,6 +72,7 @@ async def test_viewers_cannot_change_anything(site: Site, caplog: pytest.LogCapt
     assert "Access denied" in caplog.messages
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("role", Role)
 @READS
 async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None:
@@ -78,6 +83,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
     assert '[data-role="viewer"] [data-acts]{display:none}' in get_assets().files["css/all.css"].body.decode()
 
 
+@pytest.mark.gate
 @READS
 async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site) -> None:
     site.platform.access.person = person = mixed("prod", "hidden")
@@ -106,6 +112,7 @@ def mixed(operates: str, sees: str) -> Person:
     return Person(Permissions(frozenset(grants)), "ada")
 
 
+@pytest.mark.gate
 @READS
 async def test_forms_require_permission_and_prefill_the_user_name(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER)
@@ -118,6 +125,7 @@ async def test_forms_require_permission_and_prefill_the_user_name(site: Site) ->
     assert ('id="silence-form"' in text, "Your name" in text) == (True, False)
 
 
+@pytest.mark.gate
 @READS
 async def test_mistyped_cluster_suggests_only_visible_ones(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER, "prod")
@@ -126,6 +134,7 @@ async def test_mistyped_cluster_suggests_only_visible_ones(site: Site) -> None:
     assert "Did you mean" not in await site.text("/clusters/hiddenn", 404)
 
 
+@pytest.mark.gate
 @READS
 async def test_user_without_a_grant_learns_what_to_ask_for(site: Site) -> None:
     site.platform.access.person = Person(Permissions(frozenset()), "bo", ("sales", "emea"), via="proxy")
@@ -135,6 +144,7 @@ async def test_user_without_a_grant_learns_what_to_ask_for(site: Site) -> None:
     assert "with these groups" not in await site.text("/shares/new", 403)
 
 
+@pytest.mark.gate
 @READS
 async def test_trailing_slash_leads_to_the_page(site: Site) -> None:
     site.platform.access.person = None
@@ -147,6 +157,7 @@ async def test_trailing_slash_leads_to_the_page(site: Site) -> None:
             assert answer.status == 404
 
 
+@pytest.mark.gate
 @READS
 async def test_unknown_url_gets_advice_that_its_reader_can_follow(site: Site) -> None:
     site.platform.access.person = None

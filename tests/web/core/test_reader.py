@@ -20,7 +20,7 @@ from zkdash.config.rules import RuleConfig, RulesConfig
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.pages import SLOWNESS
 
-pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
+pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("sqlite_without_thread")]
 LOAD = Slowness("reads", SERVERS[:1], "{client} reads{below}", 9.0, True, "10.0.0.7", "/orders", " below {path}")
 ADMIN = may(grant(Role.ADMIN))
 DENIED_ADMIN = may(grant(Role.ADMIN), grant(None, "/secrets"))

@@ -86,6 +86,7 @@ async def test_reader_of_both_loses_nothing(site, clusters):
         assert f"/clusters/solr/clients/{CLIENT}" in await read(site, clusters, url)
 
 
+@pytest.mark.gate
 async def test_reader_of_solr_keeps_the_alert_but_sees_nothing_of_the_neighbour(site):
     (alert,) = json.loads(await read(site, ("solr",), "/api/v1/incidents"))["incidents"]
     assert alert["clusters"] == ["solr"]

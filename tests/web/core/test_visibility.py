@@ -172,6 +172,7 @@ def alike(text: str, name: str) -> str:
 EXPECTED = {Decision.SIGN_IN: {303, 401}, Decision.NOT_THERE: {404}, Decision.FORBIDDEN: {403}}
 
 
+@pytest.mark.gate
 @READS
 async def test_every_route_hides_clusters_without_permission(site: Site) -> None:
     for who in reversed(EVERYBODY):  # admins first: their cached responses must not reach others
@@ -199,7 +200,7 @@ async def ask_every_route(site: Site, who: str) -> None:
             assert not [word for word in PLANTED if word in answered], (who, url)
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @READS
 async def test_hidden_cluster_looks_like_a_missing_one(site: Site) -> None:
     for who in ("viewer", "viewer of a path", "operator", "denied"):
@@ -223,6 +224,7 @@ async def compare_hidden_and_missing(site: Site, who: str) -> None:
         assert answers[0] == answers[1] == (404, False), (who, method, path, answers)
 
 
+@pytest.mark.gate
 @READS
 async def test_hidden_cluster_gets_the_same_answer_as_a_missing_one(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -231,6 +233,7 @@ async def test_hidden_cluster_gets_the_same_answer_as_a_missing_one(site: Site) 
         assert found[0] == found[1], path
 
 
+@pytest.mark.gate
 @READS
 async def test_filtering_by_hidden_cluster_reveals_nothing(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -253,7 +256,7 @@ async def test_filtering_by_hidden_cluster_reveals_nothing(site: Site) -> None:
         assert leaks[0] == leaks[1], query
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @READS
 async def test_lists_and_limits_count_only_visible_clusters(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -310,6 +313,7 @@ def report(site: Site, rule: str) -> None:
     )
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_others(limited: Site) -> None:
     (incident,) = await limited.platform.alerts.incidents()
@@ -329,6 +333,7 @@ async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_other
     assert "some" not in leaks
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_paths_are_pushed_only_to_people_who_may_see_them(limited: Site) -> None:
     shown = "/", "/timeline?range=1h&view=events", "/alerts", f"/clusters/{SEEN}", f"/clusters/{SEEN}/charts?range=1h"
@@ -346,6 +351,7 @@ async def test_paths_are_pushed_only_to_people_who_may_see_them(limited: Site) -
             assert ("zqpath" in heard) is (who == "all")
 
 
+@pytest.mark.gate
 async def test_texts_of_global_silences_require_permission_for_all_clusters(own_site: Site) -> None:
     pages, alerts, critical = ["silences"], own_site.platform.alerts, Severity.CRITICAL
     for clusters, server in (((), "zk8"), (("*",), "zk9")):
@@ -403,6 +409,7 @@ async def listened(site: Site, who: str, *pages: str) -> Any:
     return await site.listen(*pages)
 
 
+@pytest.mark.gate
 async def test_live_updates_contain_only_visible_clusters(own_site: Site) -> None:
     pages = "/frame", "/", "/timeline?range=1h", "/alerts", "/alerts/silences"
     async with (
@@ -426,6 +433,7 @@ async def test_live_updates_contain_only_visible_clusters(own_site: Site) -> Non
         assert [word for word in PLANTED[:2] if word in heard["all"]] == list(PLANTED[:2])
 
 
+@pytest.mark.gate
 @READS
 async def test_denied_live_page_gets_the_answer_for_a_missing_one(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -440,6 +448,7 @@ async def test_denied_live_page_gets_the_answer_for_a_missing_one(site: Site) ->
         assert leaks[0][0] == 400, page
 
 
+@pytest.mark.gate
 async def test_event_stream_contains_only_visible_clusters(own_site: Site) -> None:
     own_site.platform.access.person = EVERYBODY["viewer"]
     async with own_site.client.ws_connect("/api/v1/events/stream?after=0") as stream:
@@ -449,6 +458,7 @@ async def test_event_stream_contains_only_visible_clusters(own_site: Site) -> No
     assert clusters == [SEEN] * 4
 
 
+@pytest.mark.gate
 async def test_operator_of_one_cluster_cannot_act_on_others(own_site: Site) -> None:
     own_site.platform.access.person = EVERYBODY["operator"]
     post, headers = own_site.client.post, SAME_ORIGIN
@@ -460,6 +470,7 @@ async def test_operator_of_one_cluster_cannot_act_on_others(own_site: Site) -> N
         assert made.status == 201
 
 
+@pytest.mark.gate
 @READS
 async def test_operator_of_some_paths_cannot_act_on_alerts(site: Site) -> None:
     """Silences and acknowledgements apply to whole clusters, so they also affect people with other paths."""
@@ -519,7 +530,7 @@ def test_people_can_silence_only_clusters_that_they_operate(
     assert (find_reason_against_silencing(permissions, patterns) == "") is allowed
 
 
-@pytest.mark.main_way
+@pytest.mark.gate
 @READS
 async def test_metrics_contain_only_visible_clusters(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -528,6 +539,7 @@ async def test_metrics_contain_only_visible_clusters(site: Site) -> None:
     assert f'cluster="{HIDDEN}"' in await site.text("/metrics")
 
 
+@pytest.mark.gate
 @READS
 async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(site: Site) -> None:
     host = site.platform.config.alerts[0].settings.url.split("/")[2]
@@ -550,6 +562,7 @@ async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(s
         assert SEEN in await site.text("/")
 
 
+@pytest.mark.gate
 @READS
 async def test_lists_unfold_no_hidden_delivery_and_have_no_title_of_a_hidden_message(site: Site) -> None:
     hidden_id, seen_id = (await known_ids(site, HIDDEN))[1], (await known_ids(site, SEEN))[1]
@@ -573,6 +586,7 @@ def test_pages_query_only_through_the_visibility_filter() -> None:
     assert {line for line in lines if past.search(line)} == {shared}
 
 
+@pytest.mark.gate
 async def test_partial_viewers_cannot_see_receivers(own_site: Site, there: Receiver) -> None:
     host = there.url.split("/")[2]
     own_site.platform.access.person = EVERYBODY["operator"]
@@ -589,6 +603,7 @@ async def test_partial_viewers_cannot_see_receivers(own_site: Site, there: Recei
     assert host in await own_site.text(f"/alerts/deliveries/{test_id}")
 
 
+@pytest.mark.gate
 @READS
 async def test_paths_of_one_ensemble_share_the_incidents_of_its_servers_within_reach(
     site: Site, monkeypatch: pytest.MonkeyPatch

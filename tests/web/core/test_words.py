@@ -131,6 +131,7 @@ def test_labels_with_zookeepers_terms_link_to_the_glossary() -> None:
     assert plain == []
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "folder", ["templates", "docs", "README.md", "SECURITY.md", "etc/zkdash.conf", "zkdash/web", "zkdash/features"]
 )

@@ -58,7 +58,7 @@ def test_compressed_data_is_unpacked_and_recognised(packing: str) -> None:
     assert render_body(recognised, STORED) == Dump(stored)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("packing", PACKINGS)
 @given(data=st.binary() | st.text(min_size=20).map(str.encode))
 @settings(max_examples=30, deadline=None)
@@ -91,7 +91,7 @@ BOMBS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("name", BOMBS)
 def test_decompression_stops_at_the_limit(name: str) -> None:
     bomb = BOMBS[name]()
@@ -104,7 +104,7 @@ def test_decompression_stops_at_the_limit(name: str) -> None:
     assert f"decompressed up to {size:,} bytes; there is more." in recognised.note
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("packing", ["gzip", "zlib", "zstd", "lz4", "snappy frames", "snappy-java"])
 def test_truncated_or_damaged_data_is_partly_decompressed(packing: str) -> None:
     _name, pack = PACKINGS[packing]
@@ -137,7 +137,7 @@ def test_frame_requiring_too_much_memory_is_refused() -> None:
     assert recognised.layers == ()
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "many",
     [

@@ -16,6 +16,7 @@ BINARY = b"\x00\xff\x8a\x01 password: 6f1c7d4e3f0b"
 ROWS = [("/a", b"10.0.0.7:9092"), ("/b", b'{"password": "hunter2"}'), ("/c", BINARY), ("/d", b"\x8a" + BINARY)]
 
 
+@pytest.mark.gate
 async def test_many_values_are_masked_like_each_alone() -> None:
     assert await MaskedValues().mask_all(ROWS, RULES) == [mask(value, path, RULES) for path, value in ROWS]
 

@@ -117,6 +117,7 @@ async def test_many_values_take_turns_with_other_callers(monkeypatch: pytest.Mon
     assert [len(masked) for masked in await asyncio.gather(*many)] == [len(rows)] * THREADS
 
 
+@pytest.mark.gate
 async def test_value_is_masked_as_usual_after_a_process_has_ended() -> None:
     os.kill(await run_limited_async(os.getpid), signal.SIGKILL)
     assert await MaskedValues().mask(value(), "/a", RULES) == mask(value(), "/a", RULES)

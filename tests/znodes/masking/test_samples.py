@@ -17,7 +17,7 @@ ROUNDS = 4
 """How many sets of secrets are tried with each sample."""
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_secrets_are_masked() -> None:
     leaked = set()
     for sample in samples("secret.txt"):
@@ -30,6 +30,7 @@ def test_secrets_are_masked() -> None:
     assert not leaked
 
 
+@pytest.mark.gate
 @pytest.mark.long
 def test_secret_field_is_masked_directly_after_any_value() -> None:
     leaked = set()

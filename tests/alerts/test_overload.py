@@ -92,6 +92,7 @@ async def test_lost_session_stays_quiet_if_the_planner_only_runs_after_the_hold(
     assert not inbox.titles
 
 
+@pytest.mark.gate
 @pytest.mark.long
 @ONE_ENGINE
 @pytest.mark.parametrize("overloaded_for_s", [0, 600])

@@ -136,6 +136,7 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
     make_tables(target.url)
 
 
+@pytest.mark.gate
 def test_tables_are_those_of_a_new_database(target, backup, postgresql):
     def dump(url):
         lines = subprocess.check_output([postgresql.bin / "pg_dump", "--schema-only", url], text=True).splitlines()

@@ -78,6 +78,7 @@ def test_older_dump_is_restored_twice_and_nothing_is_dropped(database, tmp_path)
     assert [len(database.sql(f"TABLE {schema}.runs").split()) for schema in schemas] == [2, 2]
 
 
+@pytest.mark.gate
 def test_start_after_pg_restore_keeps_what_was_revoked_or_ended_but_only_once(database, tmp_path):
     source = file_of(sqlite_store(tmp_path))
     add_run(source, 1)

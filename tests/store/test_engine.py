@@ -384,6 +384,7 @@ async def test_a_session_that_ends_right_before_its_commit_makes_the_store_unava
     await store.close()
 
 
+@pytest.mark.gate
 async def test_a_process_that_hangs_after_preparing_a_statement_cannot_keep_another_one_from_recording(
     postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch
 ) -> None:

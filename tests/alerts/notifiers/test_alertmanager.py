@@ -96,6 +96,7 @@ async def test_an_alert_that_is_sent_again_ends_later(alertmanager: RealAlertman
     assert after["startsAt"] == before["startsAt"]
 
 
+@pytest.mark.gate
 async def test_test_message_is_labelled_as_a_test(alertmanager: RealAlertmanager) -> None:
     told = message(kind="test")
     assert (await settings(alertmanager.url).send(delivery(told, DeliveryKind.TEST), told, now())).error == ""

@@ -51,13 +51,26 @@ def led_by(leader: int, epoch: int, *, down: int | None = None, size: int = 3) -
 def test_leader_that_is_killed_again_and_again_warns_once() -> None:
     """It's back so soon that no probe finds it down."""
     killed = [led_by(epoch % 2, epoch) for epoch in range(1, 14)]
-    fired, resolved = transitions("unstable", killed + killed[-1:] * 200)
+    fired, widened, resolved = transitions("unstable", killed + killed[-1:] * 200)
+    assert (fired.caused_by, set(widened.caused_by)) == (("zk2:2181",), {"zk1:2181", "zk2:2181"})
     assert (fired.firing, fired.severity, resolved.firing) == (True, Severity.WARNING, False)
     assert "zk2:2181 has lost leadership at least 3 times within 15 minutes" in str(fired.reason)
 
 
 def test_leader_that_is_elected_again_and_again_warns() -> None:
     assert len(transitions("unstable", [led_by(0, epoch) for epoch in range(1, 5)])) == 1
+
+
+def test_server_that_has_gone_down_once_is_no_cause_of_instability():
+    once = [led_by(0, 1), led_by(0, 1, down=2)]
+    (fired,) = transitions("unstable", once + [led_by(0, 1), led_by(0, 1, down=1)] * 3)
+    assert fired.caused_by == ("zk2:2181",)
+
+
+@pytest.mark.parametrize("name", ["drift", "diverged"])
+def test_servers_do_not_agree_because_one_of_them_is_down(name):
+    probes = Probes(led_by(0, 1, down=2), Counters(()), NOW + 16 * MINUTE_MS, Interruptions(since=NOW))
+    assert DECLARED[name].condition(probes, default_rule_settings()[name])[""].is_true is None
 
 
 def test_slow_crash_loop_is_one_incident() -> None:
@@ -87,7 +100,7 @@ def test_two_rolling_restarts_in_the_worst_order_stay_quiet(size: int) -> None:
     assert transitions("unstable", statuses) == []
 
 
-@pytest.mark.parametrize("name", ["unstable", "foreign-server"])
+@pytest.mark.parametrize("name", ["unstable", "foreign-server", "drift", "diverged"])
 def test_incident_does_not_resolve_because_zkdash_has_restarted(name: str) -> None:
     settings = default_rule_settings()[name]
     assert settings is not None

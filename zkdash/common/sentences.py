@@ -88,6 +88,10 @@ class Sentence:
     """The address and the brief name of the server that it's about or, for a whole ensemble, of those that cause it."""
     is_unproven: bool = False
     """Whether its server has never responded, and so may be fine behind a firewall."""
+    limits: str = ""
+    """The limits of the rule that is firing, only to be compared with later ones."""
+    is_limit_changed: bool = False
+    """Whether it says that a condition has ended because its limit was changed."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -126,6 +130,8 @@ class Sentence:
             usual_at=fields.get("usual_at"),
             servers=tuple((address, name) for address, name in fields.get("servers", ())),
             is_unproven=fields.get("is_unproven", False),
+            limits=fields.get("limits", ""),
+            is_limit_changed=fields.get("is_limit_changed", False),
         )
 
 

@@ -92,6 +92,7 @@ class RuleEngine(Service):
                 level=read_level(firing_rule.reason_phrases),
                 caused_by=() if firing_rule.subject else tuple(read_servers(firing_rule.reason_phrases)),
                 is_unproven=read_is_unproven(firing_rule.reason_phrases),
+                limits=Sentence.from_json(firing_rule.reason_phrases).limits if firing_rule.reason_phrases else "",
             )
             key = (firing_rule.rule, firing_rule.subject)
             for tracker in self._trackers:
@@ -158,6 +159,8 @@ class RuleEngine(Service):
         usual_at: int | None = None,
         servers: tuple[tuple[str, str], ...] = (),
         is_unproven: bool = False,
+        limits: str = "",
+        is_limit_changed: bool = False,
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
@@ -171,6 +174,8 @@ class RuleEngine(Service):
             usual_at=usual_at,
             servers=servers,
             is_unproven=is_unproven,
+            limits=limits,
+            is_limit_changed=is_limit_changed,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -290,6 +295,8 @@ class RuleTracker[E]:
             usual_at=transition.usual_at,
             servers=self._name_servers(cluster, transition.subject, transition.caused_by),
             is_unproven=transition.is_unproven,
+            limits=transition.limits,
+            is_limit_changed=transition.is_limit_changed,
         )
 
     def _name_servers(self, cluster: str, subject: str, caused_by: tuple[str, ...]) -> tuple[tuple[str, str], ...]:

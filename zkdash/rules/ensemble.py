@@ -22,6 +22,8 @@ _MIN_REPETITIONS = 3
 """How often the same thing must happen to a server. In a rolling restart, it happens once."""
 _MAX_TIME_TO_RECOGNISE_FOREIGN_MS = 2 * MINUTE_MS
 """How long it may take to recognise a server of another ensemble by its transactions."""
+_MAX_TIME_TO_COMPARE_MS = 2 * MINUTE_MS
+"""How long it may take after a start to read the settings and digests of all servers."""
 
 
 def _build_evaluation(
@@ -222,8 +224,7 @@ def _check_unstable(probes: Probes) -> Evaluation:
         if len(description_by_server) == 1:
             advice = f"{_SERVER_LOG} for OutOfMemoryError, then the liveness probe, disk and network"
         summary = f"{listed(description_by_server.values())} within 15 minutes"
-        caused_by = tuple(dict.fromkeys(interruption.server for interruption in interruption_counts))
-        return Evaluation(True, summary=summary, advice=advice, caused_by=caused_by)
+        return Evaluation(True, summary=summary, advice=advice, caused_by=tuple(description_by_server))
 
     if interruption_counts or probes.watched_ms < INTERRUPTION_WINDOW_MS:
         return UNKNOWN  # an open incident stays open until a whole window has passed without interruptions
@@ -265,11 +266,20 @@ def _check_foreign_server(probes: Probes) -> Evaluation:
     return Evaluation(False, summary="no configured server is known to belong to another ensemble")
 
 
+def _judge_comparison(probes: Probes, *, has_found_difference: bool) -> bool | None:
+    """Finding no difference proves nothing while a server is missing, or hasn't been measured yet."""
+    if not probes.has_verdict:
+        return None
+    verdict = probes.status.verdict
+    has_compared_all = verdict.serving >= verdict.servers and probes.watched_ms >= _MAX_TIME_TO_COMPARE_MS
+    return has_found_difference if has_found_difference or has_compared_all else None
+
+
 def _check_diverged(probes: Probes) -> Evaluation:
     diverged = probes.status.verdict.diverged
     sides = " vs. ".join(", ".join(servers) for servers in diverged.values())
     return _build_evaluation(
-        bool(diverged) if probes.has_verdict else None,
+        _judge_comparison(probes, has_found_difference=bool(diverged)),
         summary_if_true=f"the servers have different data at the same zxid: {sides}",
         summary_if_false="the servers have the same data again",
         advice="these servers' logs before restarting anything",
@@ -286,7 +296,7 @@ def _check_drift(probes: Probes) -> Evaluation:
     if differing_settings:
         differences.append(f"settings ({', '.join(differing_settings)})")
     return _build_evaluation(
-        bool(differences) if probes.has_verdict else None,
+        _judge_comparison(probes, has_found_difference=bool(differences)),
         summary_if_true=f"the servers have different {' and '.join(differences)}",
         summary_if_false="the servers have the same version and settings again",
         advice="each server's version and settings",
@@ -388,6 +398,8 @@ def _check_lag(probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
     status = probes.status
     if status.verdict.leader is None or server not in status.samples or not status.samples[server].ok:
         return UNKNOWN
+    if status.samples[server].epoch != status.samples[status.verdict.leader].epoch:
+        return UNKNOWN  # their zxids can't be compared
 
     transactions_behind = status.verdict.lag.get(server, 0)
     limit = settings.critical if settings.warning is None else settings.warning

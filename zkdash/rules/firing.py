@@ -35,7 +35,8 @@ class RuleState:
     during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
     last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired. `level`
     is the last recorded one, and `rising_since` is when a higher one began that hasn't lasted for the delay yet.
-    `caused_by` are the last recorded causes, and the current ones during the delay. `is_unproven` is as last recorded.
+    `caused_by` are the last recorded causes, and the current ones during the delay. `is_unproven` and `limits` are as
+    last recorded.
     """
 
     since: int
@@ -50,6 +51,7 @@ class RuleState:
     rising_since: int | None = None
     caused_by: tuple[str, ...] = ()
     is_unproven: bool = False
+    limits: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,8 @@ class RuleTransition:
     usual_at: int | None = None
     caused_by: tuple[str, ...] = ()
     is_unproven: bool = False
+    limits: str = ""
+    is_limit_changed: bool = False
 
 
 def apply_evaluations(
@@ -114,11 +118,9 @@ def apply_evaluations(
             continue
 
         if evaluation.is_true:
-            new_states[key], transition = _apply_true_evaluation(
-                key, states.get(key), evaluation, delay_s=config.for_s, now=now
-            )
+            new_states[key], transition = _apply_true_evaluation(key, states.get(key), evaluation, config, now=now)
         else:
-            transition = _apply_false_evaluation(key, new_states.pop(key, None), evaluation, now=now)
+            transition = _apply_false_evaluation(key, new_states.pop(key, None), evaluation, config, now=now)
         if transition is not None:
             transitions.append(transition)
 
@@ -161,16 +163,27 @@ def _explain_if_obsolete(
     return ""
 
 
+def _format_limits(config: RuleConfig) -> str:
+    return "" if config.warning is None and config.critical is None else f"{config.warning}/{config.critical}"
+
+
+def _have_limits_changed(state: RuleState, config: RuleConfig) -> bool:
+    """Return False if the recorded ones aren't known."""
+    return state.limits not in ("", _format_limits(config))
+
+
 def _apply_false_evaluation(
-    key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, now: int
+    key: RuleKey, state: RuleState | None, evaluation: Evaluation, config: RuleConfig, *, now: int
 ) -> RuleTransition | None:
     if state is None or state.firing_severity is None:
         return None
     if evaluation.is_unwatched:
         return _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, "."), is_unwatched=True)
     timing = Phrase(f" (resolved after {format_duration(now - state.since)})", is_timing=True)
-    resolution = _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, timing, "."))
-    return replace(resolution, outage=state.outage)
+    is_limit_changed = _have_limits_changed(state, config)
+    reason = to_phrases("The limit was changed: " if is_limit_changed else "", evaluation.summary, timing, ".")
+    resolution = _build_resolution(key, state.firing_severity, reason)
+    return replace(resolution, outage=state.outage, is_limit_changed=is_limit_changed)
 
 
 def _build_resolution(key: RuleKey, severity: Severity, reason: Text, *, is_unwatched: bool = False) -> RuleTransition:
@@ -179,8 +192,9 @@ def _build_resolution(key: RuleKey, severity: Severity, reason: Text, *, is_unwa
 
 
 def _apply_true_evaluation(
-    key: RuleKey, state: RuleState | None, evaluation: Evaluation, *, delay_s: float, now: int
+    key: RuleKey, state: RuleState | None, evaluation: Evaluation, config: RuleConfig, *, now: int
 ) -> tuple[RuleState, RuleTransition | None]:
+    delay_s = config.for_s
     if state is None or (state.firing_severity is None and now - state.last_seen_at > MAX_UNKNOWN_MS):
         state = RuleState(since=now, last_seen_at=now)
     state = replace(state, last_seen_at=now, severity=evaluation.severity)
@@ -192,6 +206,9 @@ def _apply_true_evaluation(
     state = replace(state, rising_since=(state.rising_since or now) if is_rising else None)
 
     severity = _choose_severity_to_report(state, evaluation, delay_s=delay_s, now=now)
+    if severity is None and _have_limits_changed(state, config):
+        severity = state.firing_severity
+    state = replace(state, limits=_format_limits(config) if severity or state.firing_severity else "")
     if severity is None:
         was_loaded_from_log = state.firing_severity is not None and state.reported_summary is None
         if was_loaded_from_log:
@@ -220,6 +237,7 @@ def _apply_true_evaluation(
         usual_at=usual_at if evaluation.skips_delay and now < usual_at else None,
         caused_by=evaluation.caused_by,
         is_unproven=evaluation.is_unproven,
+        limits=state.limits,
     )
     state = replace(state, firing_severity=severity, outage=evaluation.outage, is_unproven=evaluation.is_unproven)
     return state, transition

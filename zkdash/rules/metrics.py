@@ -15,7 +15,7 @@ class _RecentLatency(MetricAbove):
         sample = probes.fresh_samples.get(server)
         if sample is not None and "avg_latency" in sample.metrics and "recent_latency" not in sample.metrics:
             # An incident from before this was known would never resolve.
-            return Evaluation(False, summary=f"{server} doesn't report its recent latency")
+            return Evaluation.unwatched(f"{server} doesn't report its recent latency")
         return super().evaluate_server(probes, server, settings)
 
 

@@ -206,12 +206,12 @@ async def test_flink_job_that_ends_and_cleans_up_is_quiet(desk: ApplicationDesk)
     assert "Flink: no longer exists" in desk.timeline
 
 
-async def test_running_kafka_whose_znodes_are_deleted_is_missed(desk: ApplicationDesk) -> None:
+async def test_running_kafka_whose_znodes_are_deleted_is_unavailable(desk: ApplicationDesk) -> None:
     desk.plant(tree("kafka"))
     await desk.watch()
     desk.delete("/kafka")
     await desk.watch(A_WHILE)
-    assert (desk.status.phase, desk.history_of(MISSING)) == (Phase.MISSING, ["warning"])
+    assert (desk.status.phase, desk.history_of(UNAVAILABLE)) == (Phase.MISSING, ["critical"])
 
 
 async def test_application_that_vanishes_during_its_outage_stays_in_trouble_for_a_day(desk: ApplicationDesk) -> None:

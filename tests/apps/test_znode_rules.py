@@ -56,7 +56,7 @@ def test_conditions_distinguish_znodes(when: str, true: Znode, false: Znode) -> 
     assert read(when, a=true) == {"/a": True}
     assert read(when, a=false) == {"/a": False}
     assert read(when, a=Znode(error="no read permission")) == {"/a": None}
-    assert read(when) == {}
+    assert read(when) == ({"/a": True} if when == "children < 2" else {})
 
 
 def test_missing_applies_to_the_path_and_exists_to_each_znode() -> None:
@@ -120,7 +120,9 @@ async def test_changed_rule_is_no_recovery(
         rules._on_clusters_changed("")
         for watched in rules._watched_rules.values():
             watched.snapshot = Snapshot(NOW, {"/stop": znode()}, {})
-        rules._check_cluster(SimpleNamespace(name="prod", is_connected=lambda: is_connected))
+        rules._check_cluster(
+            SimpleNamespace(name="prod", config=ClusterConfig("prod"), is_connected=lambda: is_connected)
+        )
 
     rule = ZnodeRuleConfig("flag", "/stop", parse_znode_condition("exists"))
     reload(rule, is_connected=True)
@@ -212,12 +214,14 @@ async def test_long_paths_have_short_subjects_that_last_through_a_restart() -> N
 
     watch = Watch(firing=subjects)
     assert watch.see(both) == []
-    assert watch.see(registry([], size=0, listing_errors={first: "no read permission"})) == []
+    assert watch.see(registry([], size=0, listing_errors={"/dubbo": "no read permission"})) == []
     assert [watch.rules._explain_if_path_changed("prod", ("znode", subject)) for subject in subjects] == ["", ""]
 
     assert len(watch.see(Snapshot(NOW, {first: znode(children=1), second: znode()}, {}))) == 1
     assert watch.log[0].reason.startswith(f"{first} has 1 child")
-    assert [cause for _subject, cause in watch.see(registry([]))] == [Cause.RESOLVED]
+    watch.now += 5 * MINUTE  # ZooKeeper would have removed an empty container by now
+    without_second = Snapshot(NOW, {first: znode(children=1)}, {})
+    assert [cause for _subject, cause in watch.see(without_second)] == [Cause.RESOLVED]
 
 
 async def test_each_znode_has_its_own_delay_even_without_room() -> None:
@@ -275,7 +279,8 @@ async def test_alias_lasts_through_a_restart(denied: str) -> None:
     watch = Watch(firing=[alias(1), alias(140)], denied=denied)
     assert watch.see(registry([1], size=100, complete=False)) == []
     assert watch.rules._explain_if_path_changed("prod", ("znode", alias(140))) == ""
-    assert watch.see(registry([1], size=100)) == [(alias(140), Cause.RESOLVED)]
+    assert watch.see(registry([1], size=100)) == []
+    assert watch.see(registry([1])) == [(alias(140), Cause.RESOLVED)]
     assert watch.see(registry([])) == [(alias(1), Cause.RESOLVED)]
 
 
@@ -308,7 +313,9 @@ async def test_deletion_is_recognised_although_some_znodes_were_not_read() -> No
     watch = Watch()
     watch.see(registry([1, 2]))
     partial = Snapshot(NOW, {}, {"/dubbo": ("s000", "s002")}, complete=False)
-    assert watch.see(partial) == [(f"gone {providers(1)}", Cause.RESOLVED)]
+    watch.see(partial)
+    missed = {event.reason.partition(" ")[0] for event in watch.log if "doesn't exist" in event.reason}
+    assert {providers(0), providers(1), providers(2)} & missed == {providers(1)}
 
 
 def test_preview_counts_all_znodes_and_begins_with_those_that_would_fire() -> None:

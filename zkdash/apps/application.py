@@ -159,7 +159,8 @@ class ApplicationType:
     A `lasting` type is recognised by its members, but as long as its root znode exists, it's still there when all of
     them have failed. A `transient` type comes and goes with its clients, and is never missed. One that `cleans_up`
     deletes its znodes when it ends. No problem depends on the subtrees in `details`, so it's fully checked without
-    them. `template` is the text of a plugin's template; the others are in `templates/apps/`.
+    them. If a type deletes subtrees that it no longer needs, `find_remnant` returns the ancestor that it leaves of one.
+    `template` is the text of a plugin's template; the others are in `templates/apps/`.
     """
 
     name: str
@@ -177,6 +178,7 @@ class ApplicationType:
     transient: bool = False
     cleans_up: bool = False
     details: Sequence[str] = field(default=(), compare=False)
+    find_remnant: Callable[[str], str] | None = None
 
     @property
     def is_one_per_cluster(self) -> bool:
@@ -242,6 +244,7 @@ class Application:
 
     `complete` is False if its tree has more znodes than were searched, so that some of its subtrees may be missing.
     `is_recognised` is False if the search hasn't found it, and zkdash only knows it from before.
+    `deleted_paths` are those of its `places` that have vanished together with their remnants.
     """
 
     type: ApplicationType
@@ -251,6 +254,7 @@ class Application:
     is_recognised: bool = True
     needs_values: bool = True
     """If not, large values are left out."""
+    deleted_paths: tuple[str, ...] = ()
 
     @property
     def key(self) -> tuple[str, str]:

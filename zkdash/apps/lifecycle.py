@@ -14,13 +14,17 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.apps.application import Application, ApplicationStatus
 from zkdash.apps.members import GroupHistory, expect_fewer, follow_groups, report_missing_members
-from zkdash.apps.model import Problem, Rule
+from zkdash.apps.model import MAX_LISTED_NAMES, Problem, Rule
 from zkdash.apps.standing import Dismissal, ForgottenProblem, Presence, Standing
-from zkdash.common.spans import DAY_MS, HOUR_MS
+from zkdash.common.events import Severity
+from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.common.words import listed
 
 CLEAN_REMOVAL_MS = 30_000
 """A type that `cleans_up` has ended on purpose if its znodes go this soon after its members.
 ZooKeeper takes longer to delete the empty containers of one that has failed."""
+RECENT_FAILURE_MS = 5 * MINUTE_MS
+"""An unavailable application whose znodes go this soon may not have alerted yet. Later, its alert simply stays."""
 MISSED_WITHOUT_ZNODES_MS = DAY_MS
 REINSTALLED_AFTER_MS = DAY_MS
 """An application that was retired while it ran is a new one if it starts after so long without members."""
@@ -52,6 +56,7 @@ class History:
     is_configured: bool = False
     was_alive: bool = False
     has_counted_members: bool = False
+    has_left_zookeeper: bool = False
     dead_since: int | None = None
     gone_since: int | None = None
     groups: Sequence[GroupHistory] = ()
@@ -100,6 +105,8 @@ def advance(
     ended = [dismissal for dismissal in dismissals if _has_returned_from_retirement(dismissal, history, status)]
     if ended:
         history = replace(history, groups=(), has_counted_members=False)
+    if status.model is not None:
+        history = replace(history, has_left_zookeeper=status.has_left_zookeeper)
     history = _follow_members(_follow_presence(history, status), status)
 
     problems = _list_all_problems(history, status)
@@ -137,6 +144,9 @@ def _is_removed(history: History, status: ApplicationStatus, setting: Setting) -
     if status.presence is not Presence.GONE:
         return False
 
+    has_dropped_everything = application.type.find_remnant is not None and not application.places
+    if history.has_left_zookeeper or has_dropped_everything:
+        return True
     if history.gone_since is not None:
         return status.at - history.gone_since >= MISSED_WITHOUT_ZNODES_MS
     has_failed = history.dead_since is not None and status.at - history.dead_since >= CLEAN_REMOVAL_MS
@@ -223,7 +233,7 @@ def _list_all_problems(history: History, status: ApplicationStatus) -> list[Prob
     if not status.is_checked or not (history.was_alive or history.is_configured):
         return []
 
-    found = status.found_problems
+    found = (*_report_deleted_znodes(history, status), *status.found_problems)
     is_dead = status.presence is not Presence.ALIVE
     if status.has_left_zookeeper or (is_dead and any(problem.rule == Rule.UNAVAILABLE for problem in found)):
         return list(found)
@@ -232,6 +242,28 @@ def _list_all_problems(history: History, status: ApplicationStatus) -> list[Prob
         text = "Its znodes don't exist." if status.presence is Presence.GONE else "No member is running."
         return [*found, Problem(Rule.MEMBER_MISSING, text, "members", since=history.dead_since or 0)]
     return [*found, *report_missing_members(history.groups, found)]
+
+
+def _report_deleted_znodes(history: History, status: ApplicationStatus) -> list[Problem]:
+    """Return a critical problem if znodes have vanished that a running application needs."""
+    application = status.application
+    if application.type.find_remnant is not None:
+        paths = application.deleted_paths
+    else:
+        paths = (application.root,) if _has_vanished_while_running(history, status) else ()
+    if not paths or not history.was_alive:
+        return []
+
+    text = f"Its znodes were deleted from {listed(paths, MAX_LISTED_NAMES)}."
+    return [Problem(Rule.UNAVAILABLE, text, "znodes", Severity.CRITICAL, count=len(paths))]
+
+
+def _has_vanished_while_running(history: History, status: ApplicationStatus) -> bool:
+    """A deletion takes a moment, so a reading may show an application without members before it shows none at all."""
+    if history.gone_since is None or history.has_left_zookeeper or status.application.type.cleans_up:
+        return False
+    dead_ms = history.gone_since - (history.dead_since or history.gone_since)
+    return dead_ms < (RECENT_FAILURE_MS if Rule.UNAVAILABLE in history.harmless_gaps else CLEAN_REMOVAL_MS)
 
 
 def judge(status: ApplicationStatus, history: History, dismissals: Iterable[Dismissal]) -> ApplicationStatus:

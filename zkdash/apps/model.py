@@ -512,6 +512,13 @@ class Znodes:
         """Note why a znode can't be parsed. Only the first reason for each znode is kept."""
         self._reasons_by_unclear_path.setdefault(self.path(path), reason)
 
+    def require(self, path: str) -> None:
+        """Note that a znode's state isn't checked if it doesn't exist, unless this reading has skipped it."""
+        full_path = self.path(path)
+        was_skipped = not self._snapshot.skipped.isdisjoint((full_path, *paths.ancestors(full_path)))
+        if not self.has(path) and not was_skipped:
+            self.note(path, "not found")
+
     def is_unclear(self, path: str) -> bool:
         """Return whether a znode that was asked for couldn't be read or parsed, so that its emptiness says nothing."""
         full_path = self.path(path)

@@ -25,6 +25,7 @@ from zkdash.apps.reading import ApplicationReader, ApplicationWatcher
 from zkdash.apps.rules import list_incident_subjects, to_incident_subject
 from zkdash.apps.search import LastSearch, SearchResult, add_known_applications, find_applications
 from zkdash.apps.topics import APPLICATIONS_CHANGED
+from zkdash.apps.vanished_subtrees import review_vanished_subtrees
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
@@ -344,7 +345,11 @@ class ApplicationService(Service):
             reads, types.values(), configured, too_wide=state.too_wide_paths, last=state.last_search
         )
 
-        applications = add_known_applications(search, self.memory.list_known(container.name))
+        known = {application.key: application for application in self.memory.list_known(container.name)}
+        applications = [
+            await review_vanished_subtrees(application, known.get(application.key), reads)
+            for application in add_known_applications(search, known.values())
+        ]
         applications += _list_unknown_subjects(self._list_expected_subjects(container, state), applications)
         state.large_values = {app.key: state.large_values.get(app.key) or LargeValues() for app in applications}
         statuses = [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from itertools import pairwise, takewhile
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import re2
 
 from zkdash.apps.application import Application, ApplicationType, Subtree
+from zkdash.apps.missing_znodes import RECENT_CHANGE_MS, ZNODE_GONE_REASON, Absence, Absences, evaluate_missing
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.overflow import Overflow
 from zkdash.apps.reading import MAX_ZNODES, ApplicationWatcher
@@ -41,12 +42,11 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger(__name__)
-RECENT_CHANGE_MS = 5 * MINUTE_MS
-"""How long the condition "changed" stays true after a znode has changed."""
 _MAX_NAMED_ZNODES = 3
+_NEED_DATA = ("changed", "older", "matches")
 _compile = lru_cache(re2.compile)
 RULE_APPLICATION_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
-ZNODE_GONE_REASON = "The znode no longer exists"
+_NO_ABSENCES: Mapping[str, Absence] = {}
 
 
 def to_application(rule: ZnodeRuleConfig) -> Application:
@@ -67,33 +67,48 @@ def _take_until_pattern(names: Iterable[str]) -> list[str]:
     return list(takewhile(lambda name: not has_wildcard(name), names))
 
 
-def check_znodes(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, bool | None]:
+def check_znodes(
+    rule: ZnodeRuleConfig, snapshot: Snapshot, now: int, absences: Mapping[str, Absence] = _NO_ABSENCES
+) -> dict[str, bool | None]:
     """Return whether a rule's condition is true (None: unknown), by path.
 
-    There is a result for each matching znode, or a single one for "missing" and "scarce".
+    There is a result for each matching znode and each that is missed, or a single one for "missing" and "scarce".
     """
     if rule.condition.counts_matches:
         return {rule.path: _check_match_count(rule, snapshot).is_true}
-    return {path: _is_true(rule.condition, snapshot.znodes[path], now) for path in _list_matches(rule, snapshot)}
+
+    results = {path: _is_true(rule.condition, snapshot.znodes[path], now) for path in _list_matches(rule, snapshot)}
+    needs_named_znode = rule.condition.kind == "fewer" and not has_wildcard(rule.path)
+    missed_paths = {path for path, absence in absences.items() if absence.last_stat}
+    for path in (missed_paths | {rule.path} if needs_named_znode else missed_paths) - results.keys():
+        results[path] = evaluate_path(rule, snapshot, path, now, absences.get(path)).is_true
+    return results
 
 
-def evaluate_path(rule: ZnodeRuleConfig, snapshot: Snapshot, path: str, now: int) -> Evaluation:
+def evaluate_path(
+    rule: ZnodeRuleConfig, snapshot: Snapshot, path: str, now: int, absence: Absence | None = None
+) -> Evaluation:
     """Return the result for one path with its description, even if the snapshot has no such znode."""
     if rule.condition.counts_matches:
         return _check_match_count(rule, snapshot)
 
     znode = snapshot.znodes.get(path)
     if znode is None:
-        return Evaluation(is_true=False, summary=ZNODE_GONE_REASON) if _is_gone(path, snapshot) else UNKNOWN
+        return evaluate_missing(rule, path, absence, now) if _is_gone(path, snapshot) else UNKNOWN
     is_true = _is_true(rule.condition, znode, now)
     description = _describe_znode(rule.condition, znode, now, is_true=bool(is_true))
-    return Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
+    counts_survivors = rule.condition.kind == "fewer"  # other figures change all the time, and would fill the timeline
+    return Evaluation(is_true, Severity(rule.severity), f"{path} {description}", keeps_summary_current=counts_survivors)
 
 
 def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
     """Say which znodes a rule can't check; "" if it checks all."""
     if not snapshot.complete:
         return f"zkdash reads only the first {MAX_ZNODES:,} znodes of a rule. Divide it into rules for deeper paths."
+
+    is_named_znode_missing = not has_wildcard(rule.path) and rule.path not in snapshot.znodes
+    if rule.condition.kind in _NEED_DATA and is_named_znode_missing and _is_gone(rule.path, snapshot):
+        return f"{rule.path} doesn't exist."
 
     unreadable = set(snapshot.listing_errors)
     if not rule.condition.counts_matches:
@@ -164,7 +179,7 @@ def _check_match_count(rule: ZnodeRuleConfig, snapshot: Snapshot) -> Evaluation:
         text = f"{rule.path} exists"
 
     is_true = None if has_too_few and may_have_missed_some else has_too_few
-    return Evaluation(is_true, Severity(rule.severity), text)
+    return Evaluation(is_true, Severity(rule.severity), text, keeps_summary_current=True)
 
 
 def _is_true(condition: ZnodeCondition, znode: Znode, now: int) -> bool | None:
@@ -242,6 +257,9 @@ class _WatchedRule:
     rule: ZnodeRuleConfig
     watcher: ApplicationWatcher
     snapshot: Snapshot | None = None
+    absences: Absences = field(default_factory=Absences)
+    tree: Hashable = None
+    """The servers and the path of the cluster in which it has seen them."""
     overflow: Overflow = field(default_factory=Overflow)
     unchecked: str = ""
     """What the last evaluation couldn't check."""
@@ -266,15 +284,18 @@ class _RuleCheck:
     now: int
     aliases: PathAliases
     may_name_paths: bool
+    absences: Absences
 
     def evaluate(self) -> dict[str, Evaluation]:
         """Return the evaluations by the path in their subject."""
         if self.rule.condition.counts_matches:
             return dict.fromkeys(self._choose_paths_for(self.rule.path), self._evaluate_path(self.rule.path))
 
-        results = check_znodes(self.rule, self.snapshot, self.now)
+        self.absences.note_reading(self.snapshot.znodes, self._is_missed, self.now)
+        results = check_znodes(self.rule, self.snapshot, self.now, self.absences.by_path)
         others = self.rule.path + OTHER_ZNODES
         own_paths = self._find_paths_with_state(results) - {"", others}
+        self.absences.expect(filter(self._is_missed, own_paths), self.now)
         evaluations = {path: self._evaluate_path(path) for path in sorted(own_paths)}
 
         # After a restart, nobody knows which znodes the shared alert stands for.
@@ -298,7 +319,11 @@ class _RuleCheck:
             if self.overflow.shared_paths or self._to_key(path) in self.states:
                 may_hide_some = has_forgotten_shared and self._has_gaps()
                 evaluations[path] = self._evaluate_shared(path, may_hide_some=may_hide_some)
+        self.absences.forget_settled(results)
         return evaluations
+
+    def _is_missed(self, path: str) -> bool:
+        return path not in self.snapshot.znodes and _checks_path(self.rule, path) and _is_gone(path, self.snapshot)
 
     def _choose_paths_for(self, pattern: str) -> list[str]:
         """Return what follows the rule's name in an alert for several znodes: their pattern, or "" if that's hidden."""
@@ -346,7 +371,7 @@ class _RuleCheck:
         return bool(describe_unchecked(self.rule, self.snapshot))
 
     def _evaluate_path(self, path: str) -> Evaluation:
-        return evaluate_path(self.rule, self.snapshot, path, self.now)
+        return evaluate_path(self.rule, self.snapshot, path, self.now, self.absences.by_path.get(path))
 
     def _is_firing(self, path: str) -> bool:
         state = self.states.get(self._to_key(path))
@@ -363,6 +388,11 @@ class _RuleCheck:
 
     def _to_key(self, path: str) -> RuleKey:
         return ZNODE_RULE, to_subject(self.rule.name, path)
+
+
+def _checks_the_same(one: ZnodeRuleConfig, other: ZnodeRuleConfig) -> bool:
+    """Return whether two versions of a rule differ at most in their limit, delay, severity and other clusters."""
+    return one.path == other.path and replace(one.condition, limit=0) == replace(other.condition, limit=0)
 
 
 def _extract_rule_name(key: RuleKey) -> str:
@@ -383,7 +413,9 @@ class _ZnodeTracker(RuleTracker[None]):
     def get_settings_lookup(self, cluster: str) -> SettingsLookup:
         def get_settings(key: RuleKey) -> RuleConfig | None:
             watched = self._watched_rules.get((cluster, _extract_rule_name(key)))
-            return None if watched is None else RuleConfig(for_s=watched.rule.for_s)
+            if watched is None:
+                return None
+            return RuleConfig(critical=watched.rule.condition.limit or None, for_s=watched.rule.for_s)
 
         return get_settings
 
@@ -436,7 +468,10 @@ class ZnodeRules(ContentRules):
                 rule_by_cluster_and_name[cluster, rule.name] = rule
 
         for key, watched in list(self._watched_rules.items()):
-            if rule_by_cluster_and_name.get(key) != watched.rule:
+            new_rule = rule_by_cluster_and_name.get(key)
+            if new_rule is not None and _checks_the_same(new_rule, watched.rule):
+                watched.rule = new_rule
+            else:
                 watched.watcher.stop()
                 del self._watched_rules[key]
                 self._note_reconfigured(*key)
@@ -470,6 +505,12 @@ class ZnodeRules(ContentRules):
 
     def _check_cluster(self, container: ClusterContainer) -> None:
         self.tracker.end_unwatched(container.name, partial(self._explain_if_path_changed, container.name))
+        tree = (container.config.ensemble, container.config.path)
+        for watched in self._list_watched_rules(container.name):
+            if watched.tree not in (None, tree):  # the znodes of the former one haven't vanished
+                watched.snapshot, watched.absences = None, Absences()
+            watched.tree = tree
+
         if not container.is_connected():
             self._discard_snapshots(container.name)
         elif not self._rule_log.offline():
@@ -514,6 +555,7 @@ class ZnodeRules(ContentRules):
                 states=states,
                 now=now,
                 aliases=self._apps.aliases,
+                absences=watched.absences,
                 may_name_paths=self._may_name(cluster, self._find_subtree(cluster, watched.rule.name)),
             )
             for path, evaluation in check.evaluate().items():

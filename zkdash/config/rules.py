@@ -220,6 +220,7 @@ def list_section_options() -> tuple[Option, ...]:
 
 def parse_znode_condition(text: str) -> ZnodeCondition:
     """Parse the condition of a znode rule. Raises ValueError with the allowed forms."""
+    expression = re.fullmatch(r"data\s+matches\s+(.+)", " ".join(map(str.strip, text.strip().splitlines())))
     text = " ".join(text.split())
     if text in ("missing", "exists", "changed"):
         return ZnodeCondition(text)
@@ -232,14 +233,14 @@ def parse_znode_condition(text: str) -> ZnodeCondition:
     if match := re.fullmatch(r"age ?> ?(\S+)", text):
         return ZnodeCondition("older", values.seconds(match[1], 1, 10_000 * MAX_FOR_S))
 
-    if match := re.fullmatch(r"data matches (.+)", text):
+    if expression:
         options = re2.Options()
         options.log_errors = False
         try:
-            re2.compile(match[1], options)
+            re2.compile(expression[1], options)
         except re2.error:
             raise ValueError("not a valid RE2 expression") from None
-        return ZnodeCondition("matches", expression=match[1])
+        return ZnodeCondition("matches", expression=expression[1])
     raise ValueError(
         "write missing, exists, changed, znodes < 2, children < 2, children > 1000, age > 1h, or data matches "
         "EXPRESSION; limits for the servers' metrics belong in [rules]"

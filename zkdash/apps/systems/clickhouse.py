@@ -125,6 +125,12 @@ def _is_clickhouse_root(child_names: ChildNames, path: str) -> bool:
     )
 
 
+def _find_remnant(table: str) -> str:
+    """Return what DROP TABLE leaves: the table's parent, or the parent of the znode that is named after its UUID."""
+    with_uuid = (path for path in paths.ancestors(table) if UUID.search(paths.last_name(path)))
+    return paths.parent(next(with_uuid, table)) or "/"
+
+
 def _read_model(reading: Reading) -> ClickHouse:
     ddl_queues = [znodes for znodes in reading.places if paths.last_name(znodes.root) == "ddl"]
     previous_tables = (
@@ -196,6 +202,7 @@ def _was_replica_removed_after_others_went_down(znodes: Znodes, remaining_names:
 def _read_replica(znodes: Znodes, name: str, log_numbers: Iterable[int]) -> TableReplica:
     path = f"replicas/{name}"
     host_fields = _parse_fields(znodes.text(f"{path}/host"))
+    znodes.require(f"{path}/log_pointer")
     log_pointer = znodes.number(f"{path}/log_pointer")
 
     return TableReplica(
@@ -330,4 +337,6 @@ def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Ite
             yield Problem(Rule.BEHIND, text, subject, path=path)
 
 
-APPLICATION = application_type(__file__, _read_model, fits=_is_ddl_queue, tree=_is_clickhouse_root)
+APPLICATION = application_type(
+    __file__, _read_model, fits=_is_ddl_queue, tree=_is_clickhouse_root, find_remnant=_find_remnant
+)

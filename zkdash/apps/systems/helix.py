@@ -86,6 +86,8 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
     names = {*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view}
     partitions = sorted(sorted(names), key=to_natural_key)
     required_replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
+    if required_replicas is None:  # otherwise, its partitions are known to lack replicas
+        znodes.require(view_path)
 
     under_replicated = []
     in_error = []

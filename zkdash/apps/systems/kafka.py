@@ -349,6 +349,8 @@ def _read_topic(
             continue
 
         state_path = f"{path}/partitions/{partition_number}/state"
+        if is_current:
+            znodes.require(state_path)
         state = znodes.json(state_path)
         leader = state.number("leader") if is_current else None
         stat = znodes.stat(state_path) if leader == NO_LEADER else None

@@ -32,6 +32,8 @@ MAX_WAITING_OPERATIONS = 100
 PULL_REPLICA_TYPE = "PULL"
 """The type of replicas that only copy the index, and never lead."""
 STATE_BY_LETTER = {"A": "active", "D": "down", "R": "recovering", "F": "recovery_failed"}
+SHARED_STATES = "clusterstate.json"
+"""Up to Solr 8, it can have the state of collections that were created with `stateFormat=1`."""
 OVERSEER_QUEUES = ("overseer/queue", "overseer/queue-work", "overseer/collection-queue-work")
 
 
@@ -113,10 +115,7 @@ def _read_model(reading: Reading) -> Solr:
     znodes = reading.root
     live_nodes = znodes.names("live_nodes")
     live_set = frozenset(live_nodes)
-    collections = tuple(
-        znodes.parse_if_changed(_list_collection_paths(znodes, name), _read_collection, name, live_set)
-        for name in znodes.names("collections")
-    )
+    collections = tuple(_read_collections(znodes, live_set))
 
     active_shards = []
     for collection in collections:
@@ -161,9 +160,26 @@ def _list_collection_paths(znodes: Znodes, name: str) -> list[str]:
     return [f"collections/{name}/state.json", terms, *(f"{terms}/{shard}" for shard in znodes.names(terms))]
 
 
+def _read_collections(znodes: Znodes, live_nodes: frozenset[str]) -> Iterator[Collection]:
+    shared_states = znodes.json(SHARED_STATES)
+    for name in znodes.names("collections"):
+        if name in shared_states and not znodes.has(f"collections/{name}/state.json"):
+            yield _parse_collection(znodes, name, shared_states.fields(name), live_nodes)
+        else:
+            znodes.require(f"collections/{name}/state.json")
+            yield znodes.parse_if_changed(_list_collection_paths(znodes, name), _read_collection, name, live_nodes)
+
+
 def _read_collection(znodes: Znodes, name: str, live_nodes: frozenset[str]) -> Collection:
     path = f"collections/{name}/state.json"
-    state = znodes.json(path).fields(name)
+    states = znodes.json(path)
+    if znodes.has(path) and name not in states:
+        znodes.note(path, "the collection's state isn't in it")
+    return _parse_collection(znodes, name, states.fields(name), live_nodes)
+
+
+def _parse_collection(znodes: Znodes, name: str, state: Fields, live_nodes: frozenset[str]) -> Collection:
+    path = f"collections/{name}/state.json"
     per_replica_states = _parse_per_replica_states(znodes.names(path)) if state.flag("perReplicaState") else None
     all_shards = state.fields("shards")
 
@@ -241,7 +257,8 @@ def _find_problems(
     if not live_nodes:
         yield Problem(Rule.UNAVAILABLE, "No live nodes.", "nodes", Severity.CRITICAL, znodes.path("live_nodes"))
     for collection, shard in active_shards:
-        path = znodes.path(f"collections/{collection}/state.json")
+        own_state = f"collections/{collection}/state.json"
+        path = znodes.path(own_state if znodes.has(own_state) else SHARED_STATES)
         subject = f"{collection}/{shard.name}"
         if not shard.serving_count:
             reason = "no active replicas" if shard.replicas else "no replicas"

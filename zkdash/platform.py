@@ -36,6 +36,7 @@ from zkdash.config.edits import ConfigEdits
 from zkdash.config.sign_in_file import find_setup_files
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
+from zkdash.ensemble.comebacks import recall_presence
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.names import map_to_brief_names
 from zkdash.ensemble.offline import OwnProblem
@@ -309,14 +310,20 @@ class Platform:
     async def _recall_servers(self) -> None:
         """Tell the probes what earlier runs have found out."""
         try:
-            restarts = await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
+            changes_by_cluster = await self.server_states.changes_since(now_ms() - RECENT_RESTARTS_MS)
             servers = await self.server_states.find_servers_that_served()
             ongoing = await self.outages.find_ongoing()
             self.status.earlier_failures = await self.server_states.find_failures(servers)
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
         current_name = self.renames.get_current_name
-        self.ensemble.earlier_restarts = {current_name(name): times for name, times in restarts.items()}
+        self.ensemble.earlier_restarts = {
+            current_name(name): {change.server: change.at for change in changes if change.restarted}
+            for name, changes in changes_by_cluster.items()
+        }
+        self.ensemble.earlier_presence = {
+            current_name(name): recall_presence(changes, now_ms()) for name, changes in changes_by_cluster.items()
+        }
         self.ensemble.earlier_servers = {current_name(name): names for name, names in servers.items()}
         self.ensemble.earlier_outages = {
             current_name(outage.cluster): ProvenOutage(outage.name) for outage in ongoing if outage.is_proven

@@ -181,8 +181,9 @@ async def test_log_contains_restarts_seen_by_an_earlier_process(store: Store) ->
         one = sample(at=at, uptime_ms=uptime_ms, metrics={"looking_count": looked})
         bus.PubSub.publish("Ensemble.sampled!", ["prod"], [one])
     await log.stop()
-    assert await log.restarts_since(T0) == {"prod": {"zk1:2181": T0 + 20_000}}
-    assert await log.restarts_since(T0 + 20_001) == {}
+    changes = (await log.changes_since(T0))["prod"]
+    assert [(change.server, change.at) for change in changes if change.restarted] == [("zk1:2181", T0 + 20_000)]
+    assert await log.changes_since(T0 + 20_001) == {}
 
 
 @pytest.mark.parametrize(("servers", "known"), [(("zk1", "zk2"), True), (("other",), False)])

@@ -1,15 +1,17 @@
 """Tell when a server that reports no uptime came back, from what `srvr` shows. Pure. Times are UTC ms.
 
-Its count of received packets begins anew whenever it starts to serve, which it also does after every election. So a
-lower count only means that this server was away if it had stopped listening, or if there was no election.
+Its count of received packets begins anew whenever it starts to serve, which it also does after every election, or
+after a pause. So a lower count only proves a restart if the server had stopped listening, or is standalone.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.zookeeper.admin import FailureReason
 
 
@@ -19,47 +21,50 @@ class Presence(NamedTuple):
     seen_since: int
     packets: float
     """How many it had received at its last response."""
-    leadership: frozenset[tuple[str, int]]
-    """Who led at that time, and in which epoch."""
     has_stopped: bool = False
     """Whether it has refused or closed a connection since."""
     back_at: int | None = None
-    """When it last came back. It may also have lost its leader for a moment, without a restart."""
+    """When it last came back after it had stopped."""
 
     def shift(self, by_ms: int) -> Presence:
         back_at = None if self.back_at is None else self.back_at + by_ms
         return self._replace(seen_since=self.seen_since + by_ms, back_at=back_at)
 
 
-def advance_presence(
-    presence: Mapping[str, Presence], new_samples: Iterable[Sample], latest_samples: Iterable[Sample]
-) -> dict[str, Presence]:
-    """Return the presence by server after new cheap samples. `latest_samples` are those of all servers."""
-    leadership = frozenset(
-        (each.server, each.epoch)
-        for each in latest_samples
-        if each.role is ServerRole.LEADER and each.epoch is not None
-    )
-
+def advance_presence(presence: Mapping[str, Presence], new_samples: Iterable[Sample]) -> dict[str, Presence]:
+    """Return the presence by server after new cheap samples."""
     advanced = dict(presence)
     for sample in new_samples:
         before = presence.get(sample.server)
         if sample.ok and "packets_received" in sample.metrics:
-            advanced[sample.server] = _note_response(before, sample, leadership)
+            advanced[sample.server] = _note_response(before, sample)
         elif before is not None and _seems_stopped(sample):
             advanced[sample.server] = before._replace(has_stopped=True)
     return advanced
 
 
-def _note_response(before: Presence | None, sample: Sample, leadership: frozenset[tuple[str, int]]) -> Presence:
+def recall_presence(changes: Iterable[ServerStateChange], now: int) -> dict[str, Presence]:
+    """Return what a cluster's recorded changes, oldest first, show of the servers that have stopped."""
+    presence: dict[str, Presence] = {}
+    for change in changes:
+        before = presence.get(change.server)
+        if change.now in (ServerState.DOWN, ServerState.CLOSING):
+            back_at = None if before is None else before.back_at
+            presence[change.server] = Presence(now, math.inf, has_stopped=True, back_at=back_at)
+        elif before is not None and (change.kept_running or change.kept_serving):
+            del presence[change.server]  # only zkdash's way to it was closed
+        elif before is not None and before.has_stopped and change.now.serves:
+            presence[change.server] = Presence(now, 0, back_at=change.at)
+    return presence
+
+
+def _note_response(before: Presence | None, sample: Sample) -> Presence:
     packets = sample.metrics["packets_received"]
     if before is None:
-        return Presence(sample.at, packets, leadership)
+        return Presence(sample.at, packets)
 
-    has_same_leader = sample.role is not ServerRole.LEADER and bool(leadership) and leadership == before.leadership
-    was_no_election = has_same_leader or sample.role is ServerRole.STANDALONE
-    is_back = packets < before.packets and (before.has_stopped or was_no_election)
-    return Presence(before.seen_since, packets, leadership, back_at=sample.at if is_back else before.back_at)
+    is_back = packets < before.packets and (before.has_stopped or sample.role is ServerRole.STANDALONE)
+    return Presence(before.seen_since, packets, back_at=sample.at if is_back else before.back_at)
 
 
 def _seems_stopped(sample: Sample) -> bool:

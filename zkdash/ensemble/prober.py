@@ -816,8 +816,8 @@ class EnsembleProber:
         if verdict.serving:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
         # Unchanged rounds don't come here, so the last one brings the counts of packets up to date.
-        presence = self._advance_presence(previous_status.presence, previous_status.samples.values(), previous_status)
-        presence = self._advance_presence(presence, samples, status)
+        presence = self._advance_presence(previous_status.presence, previous_status.samples.values())
+        presence = self._advance_presence(presence, samples)
         self.status = replace(
             status, verdict=verdict, last_unavailable_at=last_unavailable_at, presence=presence, writes=writes
         )
@@ -826,11 +826,9 @@ class EnsembleProber:
         has_verdict_changed = replace(previous_status.verdict, lag=verdict.lag) != verdict
         self._on_sampled(self, samples, has_verdict_changed)
 
-    def _advance_presence(
-        self, presence: Mapping[str, Presence], samples: Iterable[Sample], status: EnsembleStatus
-    ) -> dict[str, Presence]:
+    def _advance_presence(self, presence: Mapping[str, Presence], samples: Iterable[Sample]) -> dict[str, Presence]:
         without_uptime = [each for each in samples if not each.full and each.server not in self._last_uptime_samples]
-        return advance_presence(presence, without_uptime, status.samples.values())
+        return advance_presence(presence, without_uptime)
 
     def _drop_unusable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
         current_servers = {server.name for server in self.status.servers}

@@ -23,6 +23,7 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
 from zkdash.config.alerts import is_proof_wanted
+from zkdash.ensemble.comebacks import Presence
 from zkdash.ensemble.extra_rounds import RoundBudget
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.offline import (
@@ -76,6 +77,8 @@ class EnsembleService(Service):
         self._config = config
         self.earlier_restarts: Mapping[str, Mapping[str, int]] = {}
         """Recent restarts of servers, recorded before zkdash started: cluster -> server -> UTC ms."""
+        self.earlier_presence: dict[str, Mapping[str, Presence]] = {}
+        """The same for servers that were only seen to stop and to come back."""
         self.earlier_servers: Mapping[str, Collection[str]] = {}
         """The servers of each cluster that were seen serving before zkdash started."""
         self.earlier_outages: dict[str, ProvenOutage] = {}
@@ -165,7 +168,8 @@ class EnsembleService(Service):
         # zkdash's session connects first, because it reads the list of servers.
         initial_delay_s = SESSION_HEAD_START_S + stagger_s % max_stagger_s
         prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
-        prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
+        restarts, presence = self.earlier_restarts.get(prober.name, {}), self.earlier_presence.pop(prober.name, {})
+        prober.status = replace(prober.status, restarts=restarts, presence=presence)
         prober.earlier_servers = {name for each in clusters for name in self.earlier_servers.get(each.name, ())}
         for cluster in clusters:
             if outage := self.earlier_outages.pop(cluster.name, None):

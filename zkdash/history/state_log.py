@@ -127,12 +127,12 @@ class ServerStateLog(Service):
         )
         return NewestChanges(await self.between(cluster, since, until), complete_since=since)
 
-    async def restarts_since(self, since: int) -> dict[str, dict[str, int]]:
-        """Return the last restart of each server after `since`: cluster -> server -> time (UTC ms)."""
-        restarts: dict[str, dict[str, int]] = {}
-        for row in await self._store.read(server_history.find_restarts_since, since):
-            restarts.setdefault(row["cluster"], {})[row["server"]] = row["at"]
-        return restarts
+    async def changes_since(self, since: int) -> dict[str, list[ServerStateChange]]:
+        """Return the changes since a time (UTC ms), oldest first, by cluster."""
+        changes: dict[str, list[ServerStateChange]] = {}
+        for row in await self._store.read(server_history.find_state_changes_since, since):
+            changes.setdefault(row["cluster"], []).append(from_row(ServerStateChange, row))
+        return changes
 
     async def find_failures(self, clusters: Collection[str]) -> dict[str, EarlierFailure]:
         """Return those of the clusters whose log ends with failing servers."""

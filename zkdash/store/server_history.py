@@ -208,10 +208,9 @@ async def find_time_before_newest(connection: Connection, cluster: str, since: i
     return await connection.scalar(query.order_by(_change.at.desc()).offset(count).limit(1)) or since
 
 
-async def find_restarts_since(connection: Connection, since: int) -> list[Row]:
-    """Return `cluster`, `server` and `at` of the restarts since a given time, oldest first."""
-    query = select(_change.cluster, _change.server, _change.at).where(_change.at >= since, _change.restarted)
-    return await fetch(connection, query.order_by(_change.at))
+async def find_state_changes_since(connection: Connection, since: int) -> list[Row]:
+    """Return the changes of all servers since a given time, oldest first."""
+    return await fetch(connection, select(server_changes).where(_change.at >= since).order_by(_change.at, _change.id))
 
 
 async def find_last_state_changes(connection: Connection, clusters: Collection[str]) -> list[Row]:

@@ -7,8 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from zkdash.ensemble.comebacks import Presence, advance_presence
-from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole, choose_first_sample_of_process
+from zkdash.ensemble.comebacks import Presence, advance_presence, recall_presence
+from zkdash.ensemble.samples import (
+    MemberType,
+    Sample,
+    Server,
+    ServerRole,
+    choose_first_sample_of_process,
+    may_have_restarted,
+)
+from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import EnsembleStatus, assess_ensemble
 from zkdash.features.restart.advice import SETTLING_TIME_MS, RestartAdvice, advise, has_settled
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
@@ -190,6 +198,7 @@ def watch_stock_servers(*rounds: str) -> EnsembleStatus:
     """
     presence: dict[str, Presence] = {}
     away: dict[int, int] = {}
+    previous = {}
     for index, line in enumerate(rounds):
         at = BEGAN - 1000 + 2000 * index
         words = line.split()
@@ -201,10 +210,13 @@ def watch_stock_servers(*rounds: str) -> EnsembleStatus:
             if packets:
                 metrics = {"packets_received": int(packets)}
                 samples.append(replace(sample, at=at, zxid=int(epoch or 1) << 32, metrics=metrics))
+                if may_have_restarted(previous.get(number), samples[-1]):
+                    away[number] = at
+                previous[number] = samples[-1]
             else:
                 samples.append(replace(sample, at=at, ok=False))
                 away[number] = at
-        presence = advance_presence(presence, samples, samples)
+        presence = advance_presence(presence, samples)
     return replace(status, presence=presence, last_unavailable_at={f"zk{number}": at for number, at in away.items()})
 
 
@@ -214,10 +226,14 @@ def watch_stock_servers(*rounds: str) -> EnsembleStatus:
         ([], "It's safe to restart zk2 next."),
         (["L1:51 - F:51"], "Wait: zk2 is not serving requests yet. Start zk2 if it's stopped."),
         (["L1:51 - F:51", "L1:52 ? F:52", "L1:53 F:1 F:53"], "It's safe to restart zk3 next."),
-        (["L1:51 F:1 F:51"], "It's safe to restart zk3 next."),  # it was back before the next probe
+        (["L1:51 ? F:51", "L1:52 F:1 F:52"], f"It's safe to restart zk2 next. {UNSEEN}"),  # it may only have paused
+        (["L1:51 F:1 F:51"], f"It's safe to restart zk2 next. {UNSEEN}"),
         (["L1:51 F:51 F:1"], "It's safe to restart zk2 next."),
-        (["L1:51 F:1 F:1"], "Restart zk1 last: it's the leader, so requests will pause during the election."),
-        (["L1:51 F:1 F:1", "- ? ?", "F:1 L2:1 F:1"], "All servers have been down and are back up."),
+        (
+            ["L1:51 - -", "L1:52 F:1 F:1"],
+            "Restart zk1 last: it's the leader, so requests will pause during the election.",
+        ),
+        (["L1:51 - -", "L1:52 F:1 F:1", "- ? ?", "F:1 L2:1 F:1"], "All servers have been down and are back up."),
         # Neither an election nor a broken tunnel restarts a server.
         (["? ? ?", "L2:1 F:1 F:1"], f"It's safe to restart zk2 next. {UNSEEN}"),
         (["- - -", "L1:51 F:51 F:51"], f"It's safe to restart zk2 next. {UNSEEN}"),
@@ -229,11 +245,33 @@ def test_next_stock_server_is_the_first_that_was_not_seen_down(rounds: list[str]
 
 
 def test_only_what_stock_servers_did_since_the_start_counts() -> None:
-    status = watch_stock_servers("L1:50 F:50 F:50", "L1:51 F:1 F:51")
-    assert advise(status, BEGAN + 2000).sentence == "It's safe to restart zk2 next."
+    status = watch_stock_servers("L1:50 F:50 F:50", "L1:51 - F:51", "L1:52 F:1 F:52")
+    assert advise(status, BEGAN + 4000).sentence == "It's safe to restart zk2 next."
     assert advise(watch_stock_servers("L1:50 F:50 F:50"), BEGAN - 2000).sentence.endswith(UNSEEN), (
         "zkdash wasn't running"
     )
+
+
+@pytest.mark.parametrize(
+    ("states", "kept_running", "next_server"),
+    [
+        ("down follower", False, "zk3"),
+        ("down", False, "zk3"),
+        ("down follower", True, "zk2"),
+        ("silent follower", False, "zk2"),
+    ],
+)
+def test_progress_is_recalled_from_recorded_states(states, kept_running, next_server):
+    changes = [
+        ServerStateChange(
+            "c", "zk2", BEGAN + 1, None, ServerState(state), kept_running=kept_running and state != "down"
+        )
+        for state in states.split()
+    ]
+    status = watch_stock_servers("L1:50 F:50 F:50")
+    samples = [replace(each, at=NOW, metrics={"packets_received": 9}) for each in status.samples.values()]
+    presence = advance_presence(recall_presence(changes, NOW), samples)
+    assert advise(replace(status, presence=presence), BEGAN).next == next_server
 
 
 def test_restart_of_stock_servers_settles() -> None:

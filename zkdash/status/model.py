@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
-from zkdash.common.events import SETTINGS_DIAGNOSES, State
+from zkdash.common.events import SETTINGS_DIAGNOSES, Cause, State
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.rule import Impact
 from zkdash.status.maintenance import Maintenance
@@ -142,3 +142,8 @@ class ClusterCondition:
     def is_serving(self) -> bool:
         """Whether zkdash is connected, and neither its session nor the probes show a problem."""
         return self.zookeeper.problem in (Problem.NONE, Problem.HEALTH_UNKNOWN)
+
+
+def is_state_known(session: ClusterStatus, condition: ClusterCondition) -> bool:
+    """While zkdash connects, LOST would claim an outage. But a restart of zkdash doesn't end one either."""
+    return condition.impact is Impact.UNAVAILABLE or session.cause not in (Cause.STARTING, Cause.STOPPED)

@@ -20,7 +20,7 @@ from zkdash.features.clusters.chart_data import CHART_BY_METRIC, CHARTS, MAX_POI
 from zkdash.features.clusters.server_page import require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.status.maintenance import Maintenance
-from zkdash.status.model import ClusterCondition
+from zkdash.status.model import ClusterCondition, is_state_known
 from zkdash.status.wording import describe_condition
 from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Keywords, Rounded, Time, get
 from zkdash.web.core import ZKDASH, Dashboard, words
@@ -33,6 +33,7 @@ from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import CheckStatus, ClusterStatus
 
 DEFAULT_SPAN_MS = 3_600_000
+_NO_STATE_DESCRIPTION = "null: zkdash is still opening its first connection, and knows of no outage."
 HEALTH_BY_STATE = {State.CONNECTED: "ok", State.SUSPENDED: "suspended", State.LOST: "lost"}
 CONCLUSIVE_HEALTHS = tuple(health for health in Health if health not in (Health.UNKNOWN, Health.NOT_PROBED))
 
@@ -90,7 +91,7 @@ class ClusterJson(Fields, source=ClusterStatus):
 
     tags: dict[str, str]
     former_names: list[str]
-    state: Annotated[State, SESSION_STATE_DESCRIPTION]
+    state: Annotated[State | None, f"{SESSION_STATE_DESCRIPTION} {_NO_STATE_DESCRIPTION}"]
     health: Annotated[str, Keywords(enum=[*HEALTH_BY_STATE.values(), *CONCLUSIVE_HEALTHS, Health.UNKNOWN])]
     status: ClusterStatusJson
 
@@ -282,7 +283,7 @@ def _to_cluster_json(dashboard: Dashboard, cluster: ClusterFacts) -> ClusterJson
         label=cluster.label,
         tags=dict(cluster.config.tags),
         former_names=list(cluster.config.former_names),
-        state=status.state,
+        state=status.state if is_state_known(status, condition) else None,
         since=format_iso_time(status.since),
         cause=status.cause,
         reason=status.reason,

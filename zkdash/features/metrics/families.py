@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from zkdash.common.events import Cause, State
+from zkdash.common.events import State
 from zkdash.common.files import read_toml
 from zkdash.common.tags import to_label_name
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.rule import Impact
-from zkdash.status.model import ClusterCondition, Level
+from zkdash.status.model import ClusterCondition, Level, is_state_known
 from zkdash.zookeeper.facts import ClusterFacts
 
 MAX_SAMPLE_AGE_MS = 120_000
@@ -71,9 +71,7 @@ def build_state_families(
     """Yield the state of each cluster, and since when it's in that state."""
     is_in_state = {}
     for cluster in clusters:
-        # While zkdash connects, LOST would claim an outage. But a restart of zkdash doesn't end one either.
-        is_in_outage = condition_by_cluster[cluster.name].impact is Impact.UNAVAILABLE
-        is_known = is_in_outage or cluster.status.cause not in (Cause.STARTING, Cause.STOPPED)
+        is_known = is_state_known(cluster.status, condition_by_cluster[cluster.name])
         for state in State:
             is_in_state[cluster.name, state] = is_known and state is cluster.status.state
     yield build_family("zkdash_cluster_state", is_in_state)

@@ -77,9 +77,36 @@ async def test_wrong_token_is_noticed_and_a_corrected_one_is_used_at_once(monito
     assert dash.heartbeat.error
     assert "mistyped" not in dash.heartbeat.error
 
+    monitor.hits.clear()
     dash.reload(URLS[service].format(host=host, token=TOKEN))
     await dash.heartbeat.call_if_due(1)
-    assert (dash.heartbeat.error, len(monitor.hits)) == ("", 2)
+    assert (dash.heartbeat.error, len(monitor.hits)) == ("", 1)
+
+
+@pytest.mark.parametrize("refusal", [404, 405])
+async def test_monitor_that_only_accepts_post_is_asked_with_get_once(monitor, refusal):
+    methods = []
+
+    async def respond(request):
+        methods.append(request.method)
+        return web.Response(status=200 if request.method == "POST" else refusal)
+
+    monitor.otherwise = respond
+    dash = Dash(monitor.url)
+    for number in range(2):
+        await dash.heartbeat.call_if_due(number * INTERVAL_S)
+    assert (dash.heartbeat.error, methods) == ("", ["GET", "POST", "POST"])
+
+
+async def test_new_url_has_not_delivered_what_the_former_one_has(monitor):
+    dash = Dash(monitor.url)
+    await dash.heartbeat.call_if_due(0)
+    assert dash.heartbeat.accepted_at is not None
+
+    monitor.script.append(status(500))
+    dash.reload(f"{monitor.url}/other")
+    await dash.heartbeat.call_if_due(1)
+    assert dash.heartbeat.accepted_at is None
 
 
 @pytest.mark.parametrize("condition", ["is_watching", "is_sending", "has_delivered"])

@@ -10,6 +10,7 @@ from aiohttp import web
 from tests.support.builders.config import Configured
 from tests.support.builders.outages import LOST_AT, PUBLIC_URL, outage, told
 from tests.support.fakes.webhook import receiver, status
+from tests.support.services.alerting import route
 from zkdash.alerts.deliveries import DeliveryKind, new_delivery
 from zkdash.alerts.message import build_announcement
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
@@ -20,7 +21,7 @@ from zkdash.config import values
 pytestmark = pytest.mark.slow
 
 TEST = told(DeliveryKind.TEST, [])
-NOTICE = build_announcement("ops", LOST_AT, title="Can't record", text='a\n"b"', public_url=PUBLIC_URL, path="/")
+NOTICE = build_announcement(route("ops"), LOST_AT, title="Can't record", text='a\n"b"', public_url=PUBLIC_URL, path="/")
 TWO_CLUSTERS = "\n[zookeeper:a]\nservers = a\n[zookeeper:b]\nservers = b"
 MANUAL = Path(__file__).parents[2] / "docs/reference/notifiers.md"
 

@@ -153,6 +153,14 @@ class IncidentGroup:
         """The alert about zkdash's session. Its page is the report of the outage that explains these incidents."""
         return next((incident for incident in self.incidents if incident.rule in STATE_RULES), None)
 
+    @property
+    def still_wrong(self) -> IncidentGroup:
+        """The firing problems if the first incident is only open because it's flapping, and otherwise all."""
+        firing = [
+            each for each in self.incidents if each.is_open and each.firing and each.severity is not Severity.INFO
+        ]
+        return IncidentGroup(tuple(firing)) if firing and self.first.is_open and not self.first.firing else self
+
     def without(self, ids: Container[int]) -> IncidentGroup:
         return IncidentGroup(tuple(incident for incident in self.incidents if incident.id not in ids))
 

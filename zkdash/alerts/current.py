@@ -73,6 +73,17 @@ class ClusterAlerts:
                 sent_ids.add(notification.incident_id)
         return bool(sent_ids - arrived_ids - self.silenced_ids)
 
+    @property
+    def has_unrouted_critical_alert(self) -> bool:
+        """Whether no receiver is meant to hear of a critical, unsilenced alert, or of another one with its cause."""
+        routed_ids = {notification.incident_id for notification in self.notifications}
+        return any(
+            group.first.severity is Severity.CRITICAL
+            and group.first.id not in self.silenced_ids
+            and routed_ids.isdisjoint(incident.id for incident in group.incidents)
+            for group in self.groups
+        )
+
     def get_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
         """Return the notifications that will be sent if these incidents last."""
         cause = get_cause_name(group.first.rule, group.first.subject)

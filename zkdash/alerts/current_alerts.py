@@ -71,7 +71,12 @@ class CurrentAlerts:
         return self._alerts_by_cluster.get(cluster, NO_ALERTS)
 
     def has_undelivered_critical_alert(self) -> bool:
-        return any(alerts.has_undelivered_critical_alert for alerts in self._alerts_by_cluster.values())
+        """Having no receiver is somebody's choice, unless a saved one can't be used."""
+        may_lack_routes = self._settings().may_lack_routes
+        return any(
+            alerts.has_undelivered_critical_alert or (may_lack_routes and alerts.has_unrouted_critical_alert)
+            for alerts in self._alerts_by_cluster.values()
+        )
 
     def set_pending_rules(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
         """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""

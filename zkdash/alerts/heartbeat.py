@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 
+from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.topics import HEARTBEAT_CHANGED
 from zkdash.common.bus import Bus
@@ -18,6 +19,7 @@ L = get_logger(__name__)
 INTERVAL_S = 30.0
 """Often enough for a monitor that expects a call every minute. Healthchecks ignores more than five a minute."""
 _CHECK_INTERVAL_S = 1.0
+_MAYBE_WRONG_METHOD = (404, 405)
 _IGNORED_BY_HEALTHCHECKS = ("OK (not found)", "OK (rate limited)")
 """It sends these responses with the status 200."""
 
@@ -42,6 +44,8 @@ class Heartbeat(Service):
         self.is_withheld = False
         """Whether calls have stopped because a critical alert has reached nobody. That is the last way to say so."""
         self._last_url = ""
+        self._method = "GET"
+        """The one that has last worked. Older versions of Uptime Kuma accept only GET, and GoAlert only POST."""
         self._next_call_at = 0.0
         self.error = ""
         """Why the last call failed, without secrets. Empty if it didn't, or if no calls are being made."""
@@ -65,16 +69,18 @@ class Heartbeat(Service):
             self._set_error("")
             self._set_withheld(False)
             return
-        if url == self._last_url and now_s < self._next_call_at:
+        if url != self._last_url:
+            self._last_url, self._method, self._next_call_at, self.accepted_at = url, "GET", 0.0, None
+            self._set_error("")
+        if now_s < self._next_call_at:
             return
 
         self._set_withheld(self._has_undelivered_alert())
         if self.is_withheld:
             return
 
-        self._last_url = url
         self._next_call_at = now_s + INTERVAL_S
-        error = await _call(url)
+        error = await self._call_with_either_method(url)
         if not error:
             self.accepted_at = now_ms()
         if error and not self.error:
@@ -82,6 +88,15 @@ class Heartbeat(Service):
         elif self.error and not error:
             L.log(NOTICE, "The heartbeat is working again.")
         self._set_error(error)
+
+    async def _call_with_either_method(self, url: str) -> str:
+        """Return why the call failed, or ""."""
+        result = await _call(self._method, url)
+        other_method = "POST" if self._method == "GET" else "GET"
+        if result.status in _MAYBE_WRONG_METHOD and not (await _call(other_method, url)).error:
+            self._method = other_method
+            return ""
+        return result.error
 
     def _set_withheld(self, is_withheld: bool) -> None:
         if is_withheld == self.is_withheld:
@@ -97,11 +112,10 @@ class Heartbeat(Service):
             self._bus.publish(HEARTBEAT_CHANGED)
 
 
-async def _call(url: str) -> str:
-    """Return why the call failed, or "". It's a GET, because older versions of Uptime Kuma accept nothing else."""
+async def _call(method: str, url: str) -> SendResult:
     http = HttpOptions()
-    result = await http.send("GET", url, {}, b"", http.secrets([url]), now_ms())
+    result = await http.send(method, url, {}, b"", http.secrets([url]), now_ms())
     _head, _, body = result.response.partition("\n\n")
     if body.strip() in _IGNORED_BY_HEALTHCHECKS:
-        return f"the service ignored the call: {body.strip()}"
-    return result.error
+        return SendResult(error=f"the service ignored the call: {body.strip()}")
+    return result

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from zkdash.alerts.candidates import NEVER, Candidate, find_open_keys
+from zkdash.alerts.candidates import NEVER, Candidate
 from zkdash.alerts.causes import JOIN_WINDOW_MS, get_group_key
 from zkdash.alerts.deliveries import DeliveryKind, NotificationState
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, ClusterLookup
@@ -41,9 +41,8 @@ def count_known_losses_as_sent(candidates: Sequence[Candidate], lookup: ClusterL
 def keep_ends_together(candidates: Sequence[Candidate], lookup: ClusterLookup) -> list[Candidate]:
     """Let the end of `no-leader` wait while its clusters are lost, and the end of a loss while they have no leader.
 
-    An end whose own rule is firing again says "Recurred" instead.
+    That also holds if its own rule is firing again: "Recurred" would be the last word in the newer outage.
     """
-    open_keys = find_open_keys(candidates)
     losses = [each.incident for each in candidates if each.incident.is_open and each.incident.inhibits_others]
     no_leaders = [each.incident for each in candidates if _is_sent_no_leader(each)]
     lost = {cluster for each in losses for cluster in lookup.affected_clusters(each)}
@@ -52,7 +51,7 @@ def keep_ends_together(candidates: Sequence[Candidate], lookup: ClusterLookup) -
     def must_wait(candidate: Candidate) -> bool:
         end = candidate.incident
         is_end_of_relapse = candidate.kind_to_send is DeliveryKind.FLAPPING and end.is_between_relapses
-        is_end = candidate.kind_to_send is DeliveryKind.RESOLVED and not end.is_unwatched and end.key not in open_keys
+        is_end = candidate.kind_to_send is DeliveryKind.RESOLVED and not end.is_unwatched
         if not is_end and not is_end_of_relapse:
             return False
         if end.rule == NO_LEADER:

@@ -94,7 +94,7 @@ async def _test_template(
 async def _check_other_messages(delivery: Delivery, route: AlertConfig, webhook: WebhookSettings) -> str:
     """Return a warning about the first message that a template can't render; empty if there is none."""
     kind = DeliveryKind.FIRING if route.notifies_firing else DeliveryKind.RESOLVED
-    notice = build_announcement(route.name, delivery.created_at, title="Title", text="Text", public_url="", path="")
+    notice = build_announcement(route, delivery.created_at, title="Title", text="Text", public_url="", path="")
     for description, message in (
         ("other alerts than one lost cluster", _build_sample(kind, delivery, route, rule=_OTHER_RULE)),
         ("labels with quotes", _build_sample(kind, delivery, route, label='"Sample"')),

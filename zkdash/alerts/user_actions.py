@@ -20,6 +20,7 @@ from zkdash.alerts.message import build_announcement
 from zkdash.alerts.responses import Response
 from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, edit_silence, extend_silence
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.store import silences as silence_rows
 from zkdash.store.fallback import FallbackStore
@@ -159,14 +160,14 @@ class AlertActions:
         self._delivery_stats.record_outcome(delivery)
         self._on_delivery_created(delivery)
 
-    async def send_weekly(self, route: str, at: int, *, title: str, text: str, path: str) -> None:
+    async def send_weekly(self, route: AlertConfig, at: int, *, title: str, text: str, path: str) -> None:
         """Queue a message about all clusters, unless the route has got one in the calendar week of `at` (UTC ms).
 
         `path` is the page that it links to.
         """
         public_url = self._dispatcher.settings.public_url
         payload = build_announcement(route, at, title=title, text=text, public_url=public_url, path=path)
-        delivery = await self._store.write(queue_weekly_message, route, payload, now=at)
+        delivery = await self._store.write(queue_weekly_message, route.name, payload, now=at)
         if delivery is not None:
             self._live_store.request_refresh()
             self._on_delivery_created(delivery)

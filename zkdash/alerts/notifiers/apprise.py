@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 from urllib.parse import unquote, urlsplit
 from urllib.request import getproxies_environment
+
+from cachetools import LRUCache
 
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import (
@@ -33,6 +35,7 @@ from zkdash.alerts.notifiers.apprise_library import (
     is_url_of_pager,
     parse_apprise_url,
 )
+from zkdash.alerts.notifiers.apprise_recipients import Refusal
 from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.mentions import (
     parse_mattermost_mention,
@@ -44,6 +47,7 @@ from zkdash.alerts.notifiers.service_urls import PastedUrl
 from zkdash.alerts.notifiers.text import (
     PagerIncident,
 )
+from zkdash.common.words import count
 from zkdash.config import values
 from zkdash.config.alerts import DEFAULT_TYPE, NotifierType, find_notifier_type
 from zkdash.config.clusters import TlsConfig, read_ca_file
@@ -61,11 +65,12 @@ _ENCODE_CREDENTIALS = (
     "percent-encode the username and password: use %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
 )
 _MAX_PARTLY_ACCEPTED_DELIVERIES = 1000
+_SHOWN_LETTERS_OF_ADDRESS = 3
 _SERVICES_WITH_OWN_TLS = ("AMQP", "MQTT", "XMPP")
 """They need libraries that zkdash doesn't install, and that `apprise_tls.py` doesn't reach."""
 _SendIncident = Callable[[PagerIncident], Awaitable[SendResult]]
-_ACCEPTED_THREADS_BY_DELIVERY: dict[str, set[str]] = {}
-"""The threads that were accepted of deliveries that weren't accepted as a whole, by delivery and receiver."""
+_ACCEPTED_BY_DELIVERY: LRUCache[tuple[str, str], set[Hashable]] = LRUCache(_MAX_PARTLY_ACCEPTED_DELIVERIES)
+"""The parts that were accepted of deliveries that weren't accepted as a whole, by delivery and receiver."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,20 +179,34 @@ class AppriseSettings(AttemptSettings):
         title = " ".join([*data.get("mentions", ()), data["title"]])
         request = bounded(f"{self.shown()}: {title}\n\n{data['text']}")  # zkdash's own words, without the URL's
 
+        accepted = _ACCEPTED_BY_DELIVERY.setdefault((delivery.id, self.url), set())
         try:
             async with asyncio.timeout(self.timeout_s):
-                outcome = await run_in_thread(lambda: notify(self, delivery, message, now))
+                outcome = await run_in_thread(lambda: notify(self, delivery, message, now, accepted))
         except TimeoutError:
             step = self._find_destination().step_after_silence
             return SendResult(error=add_next_step(f"no response within {self.timeout_s:g} s", step), request=request)
 
+        if outcome.is_accepted:
+            _ACCEPTED_BY_DELIVERY.pop((delivery.id, self.url), None)
         error = "" if outcome.is_accepted else explain_log(outcome.log_lines, secrets.hide, self._find_destination())
+        note = self._describe_refusals(outcome.refusals) if outcome.refusals else ""
         # Any other response might be that to a sign-in, with a token.
         response = outcome.responses[0] if len(outcome.responses) == 1 else None
-        if response and (not error or response.status >= 400 or robots.find_robot(self.url)):
+        if response and not note and (not error or response.status >= 400 or robots.find_robot(self.url)):
             excerpt = build_excerpt(f"{response.status} {response.reason}", {}, response.body, secrets)
             return SendResult(response.status, error=error, request=request, response=excerpt)
-        return SendResult(error=error, request=request, response=bounded(secrets.hide("\n".join(outcome.log_lines))))
+        log = bounded(secrets.hide("\n".join(outcome.log_lines)))
+        return SendResult(error=error, note=note, request=request, response=log)
+
+    def _describe_refusals(self, refusals: Sequence[Refusal]) -> str:
+        """Only the beginning of a mail address is shown, because not everybody who sees this may see the URL."""
+        destination = self._find_destination()
+        recipients = list(dict.fromkeys(str(refusal.recipient) for refusal in refusals))
+        beginnings = ", ".join(f"{recipient[:_SHOWN_LETTERS_OF_ADDRESS]}…" for recipient in recipients)
+        who = count(len(recipients), "recipient") + (f" ({beginnings})" if destination.mail_mode else "")
+        why = explain_log(refusals[0].log_lines, self.secrets().hide, destination)
+        return f"sent, but not to {who}: {why}"[:MAX_ERROR_LENGTH]
 
     def _find_destination(self) -> Destination:
         service = parse_apprise_url(self.url)
@@ -217,8 +236,7 @@ class AppriseSettings(AttemptSettings):
         self, delivery: Delivery, incidents: Iterable[PagerIncident], send: _SendIncident
     ) -> SendResult:
         """Send the incidents of a delivery, and return the first error. The next attempt skips what was accepted."""
-        delivery_key = f"{delivery.id} {self.url}"
-        accepted_threads = _ACCEPTED_THREADS_BY_DELIVERY.setdefault(delivery_key, set())
+        accepted_threads = _ACCEPTED_BY_DELIVERY.setdefault((delivery.id, self.url), set())
         results = [SendResult()]
         for incident in incidents:
             if incident.thread in accepted_threads:
@@ -231,8 +249,8 @@ class AppriseSettings(AttemptSettings):
                 break  # the service is busy or away
 
         first_failure = next((result for result in results if result.error), None)
-        if first_failure is None or len(_ACCEPTED_THREADS_BY_DELIVERY) > _MAX_PARTLY_ACCEPTED_DELIVERIES:
-            del _ACCEPTED_THREADS_BY_DELIVERY[delivery_key]
+        if first_failure is None:
+            _ACCEPTED_BY_DELIVERY.pop((delivery.id, self.url), None)
         return first_failure or results[-1]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,6 +14,7 @@ from typing import Any
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import (
     Message,
+    has_recurred,
     is_unwatched,
     robots,
 )
@@ -24,6 +25,7 @@ from zkdash.alerts.notifiers.apprise_library import (
     get_service_name,
     parse_apprise_url,
 )
+from zkdash.alerts.notifiers.apprise_recipients import Recipients, Refusal
 from zkdash.alerts.notifiers.apprise_requests import Amendment, Response, hold_requests, intercept_requests
 from zkdash.alerts.notifiers.apprise_tls import verify_with
 from zkdash.alerts.notifiers.mentions import (
@@ -88,6 +90,8 @@ class Outcome:
     log_lines: Sequence[str]
     responses: Sequence[Response] = ()
     is_accepted: bool = False
+    refusals: Sequence[Refusal] = ()
+    """Those recipients of an accepted message who will never get it."""
 
 
 async def run_in_thread(work: Callable[[], Outcome]) -> Outcome:
@@ -109,7 +113,10 @@ async def run_in_thread(work: Callable[[], Outcome]) -> Outcome:
     return await asyncio.wrap_future(future_result)
 
 
-def notify(settings: AttemptSettings, delivery: Delivery, message: Message, now: int) -> Outcome:
+def notify(
+    settings: AttemptSettings, delivery: Delivery, message: Message, now: int, accepted: set[Hashable]
+) -> Outcome:
+    """Send a message to those who don't have it yet. For `accepted` see Recipients."""
     service = parse_apprise_url(settings.url)
     if service is None:
         return Outcome(["Apprise rejected the URL"])
@@ -131,17 +138,23 @@ def notify(settings: AttemptSettings, delivery: Delivery, message: Message, now:
 
     notify_type = _choose_notify_type(service, delivery, message)
     thread_attribute = find_thread_attribute(service)
-    accepted = []
+    had_recipients = bool(accepted)
+    recipients = Recipients(service, accepted, log_lines, responses)
+    results = []
     for incident in _fit_to_service(settings, service, delivery, message):
         if thread_attribute:
             setattr(service, thread_attribute, incident.thread)
-        accepted.append(_notify_incident(service, incident, notify_type))
-    if not all(accepted):
+        recipients.thread = incident.thread
+        is_accepted = _notify_incident(service, incident, notify_type)
+        while not is_accepted and recipients.give_up_refused():
+            is_accepted = _notify_incident(service, incident, notify_type)
+        results.append(is_accepted)
+    if not all(results):
         return Outcome(log_lines, responses)
     are_requests_counted = get_service_name(service) not in _SERVICES_WITHOUT_THROTTLE
-    if are_requests_counted and request_count == 0:
+    if are_requests_counted and request_count == 0 and not had_recipients:
         return Outcome(["Apprise sent nothing"])
-    return Outcome(log_lines, responses, is_accepted=True)
+    return Outcome(log_lines, responses, is_accepted=True, refusals=list(recipients.given_up.values()))
 
 
 def write_bodies(url: str, delivery: Delivery, message: Message, now: int) -> list[tuple[PagerIncident, list[bytes]]]:
@@ -220,7 +233,7 @@ def _choose_notify_type(service: Any, delivery: Delivery, message: Message) -> s
     is_closed_by_success = hasattr(service, "dedup") or get_service_name(service) in _SERVICES_CLOSED_BY_SUCCESS
     if is_unwatched(message) and not is_closed_by_success:
         return "info"
-    if delivery.kind.value in _NOTIFY_TYPE_BY_KIND_OR_SEVERITY:
+    if delivery.kind.value in _NOTIFY_TYPE_BY_KIND_OR_SEVERITY and (is_closed_by_success or not has_recurred(message)):
         return _NOTIFY_TYPE_BY_KIND_OR_SEVERITY[delivery.kind.value]
     severities = {incident["severity"] for incident in message["data"]["incidents"]}
     return next(

@@ -19,6 +19,8 @@ _SILENCED_LOGGERS = ("apprise", "urllib3", "requests", "requests_oauthlib", "oau
 DISCORD_URL_PATTERN = r"([\w-]+\.)?discord(app)?\.com(:\d+)?/api/(v\d+/)?webhooks/"
 _SCHEMES_THAT_ALWAYS_PAGE = ("pagertree://", "signl4://")
 """Without action=map, Apprise opens an incident there for every message, even for a recovery."""
+_SPLUNK_MAX_BODY_LENGTH = 20_480
+"""What Splunk On-Call accepts. Apprise assumes 400."""
 _MAX_LOG_LINES = 20
 _MAX_LOG_LINE_LENGTH = 500
 _PATH_IN_ERROR = re.compile(r"Max retries exceeded with url: \S* ")
@@ -83,6 +85,8 @@ def parse_apprise_url(url: str) -> Any:
         return None
     if service is not None:
         service.redirects = False
+        if get_service_name(service) in ("Splunk", "VictorOps"):
+            service.body_maxlen = _SPLUNK_MAX_BODY_LENGTH
     return service
 
 
@@ -100,8 +104,11 @@ def _parse_mail_url(url: str, asset: Any) -> Any:
         mail.from_addr = (name_or_address or asset.app_id, mail.from_addr[1])
 
     if not apprise.utils.parse.parse_emails(written["targets"]) and not _is_url_a_mailbox(mail):
-        mail.targets = [(False, address) for address in sorted(mail.cc | mail.bcc)]  # each gets a mail of their own
-        mail.cc, mail.bcc = set(), set()
+        mail.targets = []
+    # Each gets a mail of their own. Apprise would copy every mail to them, and fail it if one of them is refused.
+    copied = (mail.cc | mail.bcc) - {address for _name, address in mail.targets}
+    mail.targets += [(False, address) for address in sorted(copied)]
+    mail.cc, mail.bcc = set(), set()
     return mail
 
 

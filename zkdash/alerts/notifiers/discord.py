@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from zkdash.alerts.deliveries import Delivery
-from zkdash.alerts.notifiers import Message, SendResult, is_unwatched
+from zkdash.alerts.notifiers import Message, SendResult, has_recurred, is_unwatched
 from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier
 from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
 from zkdash.alerts.notifiers.mentions import defuse_mentions, parse_discord_mention
@@ -47,6 +47,8 @@ def build_content(service: Any, delivery: Delivery, message: Message) -> dict[st
     severity = next((incident["severity"] for incident in data["incidents"]), "info")
     text = fit_paragraphs(extract_paragraphs(data), _MAX_TEXT_LENGTH, lambda text: len(escape_markdown(text)))
     colour = _COLOUR_BY_KIND_OR_SEVERITY.get(delivery.kind.value, _COLOUR_BY_KIND_OR_SEVERITY[severity])
+    if has_recurred(message):
+        colour = _COLOUR_BY_KIND_OR_SEVERITY[severity]
     if is_unwatched(message):
         colour = _UNWATCHED_COLOUR
 

@@ -133,6 +133,9 @@ def fit_paragraphs(paragraphs: Sequence[str], max_size: int, measure: Callable[[
         lines = text.split("\n")
         if len(lines) > _KEPT_FIRST_LINES + _KEPT_LAST_LINES:
             return fit_paragraphs([_drop_middle_line(lines)], max_size, measure)
+        beginning, _, link = text.rpartition("\n")
+        if beginning and "://" in link and (room := max_size - measure(f"\n{link}")) >= max_size // 2:
+            return f"{cut(beginning, room, measure)}\n{link}"
 
     if measure(paragraphs[0]) > max_size:
         paragraphs = [_cut_each_line(paragraphs[0], _MIN_LINE_WIDTH), *paragraphs[1:]]

@@ -58,9 +58,7 @@ class WeeklyMessages(Service):
             lines = self._format_lines(route, forecasts_by_cluster)
             if lines:
                 title = f"Weekly report: {count(len(lines), 'risk')}"
-                await self._alerts.actions.send_weekly(
-                    route.name, now, title=title, text="\n".join(lines), path="/next"
-                )
+                await self._alerts.actions.send_weekly(route, now, title=title, text="\n".join(lines), path="/next")
 
     def _format_lines(self, route: AlertConfig, forecasts_by_cluster: Mapping[str, Iterable[Forecast]]) -> list[str]:
         """Return a line for each forecast that a route may get."""

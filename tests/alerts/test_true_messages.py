@@ -1,0 +1,85 @@
+"""A message doesn't pass for a test, a recovery or another message, and an unheard outage stops the heartbeat."""
+
+import json
+
+import pytest
+
+from tests.alerts.test_new_impacts import is_undelivered
+from tests.alerts.test_source_outage import use_saved
+from tests.support.builders.observations import lost
+from tests.support.builders.outages import LOST_AT, outage, told
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.inboxes import Inbox
+from tests.support.services.alerting import alerting, route
+from zkdash.alerts.deliveries import DeliveryKind
+from zkdash.alerts.message import build_announcement
+from zkdash.alerts.notifiers.apprise_attempt import write_bodies
+from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
+from zkdash.alerts.notifiers.discord import build_content
+from zkdash.alerts.notifiers.service_urls import recognise_pasted_url
+from zkdash.alerts.notifiers.text import fit_paragraphs
+from zkdash.alerts.roles import gets_outage_twice
+from zkdash.config.saved import Saved
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({}, ("zkdash.notice", "notice")),
+        ({"on": frozenset({"LOST"})}, ("test", "test")),
+        ({"type": "command"}, ("test", "test")),
+    ],
+    ids=["webhook", "hook", "command"],
+)
+def test_own_notice_is_only_a_test_for_what_may_restart_servers(options, expected):
+    receiver = route("http://hook.example", **options)
+    message = json.loads(build_announcement(receiver, LOST_AT, title="Title", text="Text", public_url="", path="/"))
+    assert (message["type"], message["data"]["kind"]) == expected
+
+
+@pytest.mark.parametrize(("on", "is_twice"), [("*", True), ("LOST RECOVERED", False), ("LOST CRITICAL", False)])
+def test_titles_name_the_session_for_a_webhook_that_gets_everything(on, is_twice):
+    assert gets_outage_twice(route("http://hook.example", on=frozenset(on.split()))) is is_twice
+
+
+def test_recurrence_has_the_colour_of_its_alert():
+    def colour(kind, **fields):
+        delivery = told(kind, outage("orders"))
+        message = json.loads(delivery.payload)
+        message["data"]["incidents"][0].update(fields, unwatched=False)
+        return build_content(parse_apprise_url("discord://1/token"), delivery, message)["embeds"][0]["color"]
+
+    assert colour(DeliveryKind.RESOLVED, recurred=True) == colour(DeliveryKind.FIRING) != colour(DeliveryKind.RESOLVED)
+
+
+def test_page_at_splunk_has_the_whole_text():
+    delivery = told(DeliveryKind.FIRING, outage("orders"))
+    message = json.loads(delivery.payload)
+    message["data"]["text"] = f"{'The first server is down. ' * 40}\n{message['data']['text']}"
+    pasted = recognise_pasted_url("https://alert.victorops.com/integrations/generic/20131114/alert/KEY/ops")
+
+    ((_incident, (body,)),) = write_bodies(pasted.format_url, delivery, message, LOST_AT)
+
+    assert json.loads(body)["state_message"].splitlines() == message["data"]["text"].splitlines()
+
+
+def test_shortened_paragraph_keeps_its_link():
+    text = fit_paragraphs([f"Outage in orders.\n{'Cause. ' * 20}\nhttps://zkdash.example/alerts/incidents/3"], 100)
+    assert len(text) <= 100
+    assert text.startswith("Outage in orders.\nCause.")
+    assert text.endswith("…\nhttps://zkdash.example/alerts/incidents/3")
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    ("section", "has_other_receiver", "expected"),
+    [("alert:pager", False, True), ("alert:pager", True, False), ("zookeeper:other", False, False)],
+)
+async def test_outage_is_undelivered_if_its_receiver_may_be_unusable(store, section, has_other_receiver, expected):
+    routes = [Inbox().route()] * has_other_receiver
+    async with alerting(store, Clock(), *routes) as here:
+        use_saved(here, Saved(problems={section: {"time_zone": "unknown"}}), *routes)
+        assert not await is_undelivered(here)
+
+        await here.observe(lost("a"))
+        assert await is_undelivered(here) is expected

@@ -242,6 +242,12 @@ def test_host_with_most_voters_is_named_unless_its_address_says_nothing() -> Non
     }
 
 
+def test_two_voters_are_a_risk_and_three_are_not():
+    (risk,) = found(replace(view(), verdict=replace(WELL, voters=2, quorum_size=2, may_fail=0)))
+    assert (risk.check, risk.fix) == ("voters", "Add a third voting server.")
+    assert found(view()) == ()
+
+
 def test_server_that_is_only_restarting_makes_no_host_fatal() -> None:
     lines = {number: f"server.{number}=host-{host};2181" for number, host in enumerate(("a:1", "b:1", "b:2"), 1)}
     five = replace(WELL, followers=NAMES[1:], down=("zk4:2181",), voters=5, quorum_size=3, servers=5, may_fail=1)

@@ -328,7 +328,11 @@ async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Pa
                 what="the receiver's answer",
             )
             await site.platform.alerts.actions.send_weekly(
-                "dev", now_ms(), title="Reworded", text="a: It breaks.", path="/"
+                next(route for route in site.platform.config.alerts if route.name == "dev"),
+                now_ms(),
+                title="Reworded",
+                text="a: It breaks.",
+                path="/",
             )
             await until(
                 lambda: site.platform.alerts.delivery_stats.count_deliveries()["sent"] == 2,

@@ -84,6 +84,7 @@ FIX_BY_CHECK = {
     ),
     "heap": Fix("Increase the heap", "Raise container memory limits too, and do a rolling restart with:"),
     "files": Fix("Raise the open file limit", "Do a rolling restart; with systemd, set:"),
+    "voters": Fix("Add a third voting server"),
     "quorum": Fix("Move a server to another host"),
     "version": Fix("Do a rolling upgrade to"),
 }
@@ -155,6 +156,7 @@ def compute_forecasts(
         _check_disk_size(status, disk_limit_bytes),
         _check_disk_growth(status, history, disk_limit_bytes, now),
         _check_heaps(status, history, now),
+        _check_voter_count(status),
         _check_shared_hosts(status),
         _check_open_files(status),
         _check_versions(status, releases),
@@ -416,6 +418,15 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
 
 def _estimate_heap_bytes(data_bytes: float, znode_count: float) -> float:
     return EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znode_count
+
+
+def _check_voter_count(status: EnsembleStatus) -> Iterator[Forecast]:
+    if status.verdict.voters == 2:
+        yield Forecast(
+            check="voters",
+            text="If either server fails, the cluster loses its quorum.",
+            evidence="A quorum of 2 voting servers needs both",
+        )
 
 
 def _check_shared_hosts(status: EnsembleStatus) -> Iterator[Forecast]:

@@ -46,6 +46,7 @@ TITLE_AND_CATEGORY_BY_CHECK = {
     "certificate": ("TLS certificate expiry", Category.CONFIGURATION),
     "certificate between servers": ("Quorum TLS certificate expiry", Category.CONFIGURATION),
     "rejoin": ("Snapshots too slow for initLimit", Category.CONFIGURATION),
+    "voters": ("No fault tolerance", Category.CONFIGURATION),
     "quorum": ("Quorum depends on one host", Category.CONFIGURATION),
 }
 

@@ -322,7 +322,7 @@ def build_row(visible: Visible, group: IncidentGroup, data: _NotificationData | 
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
     to_acknowledge = list_alerts_to_acknowledge(group, visible.unfiltered)
-    head = first if lost_at_once_text else _choose_head(group, to_acknowledge)
+    head = first if lost_at_once_text else _choose_head(group.still_wrong, to_acknowledge)
     return IncidentRow(
         group=group,
         head=head,
@@ -356,7 +356,7 @@ def _choose_head(group: IncidentGroup, to_acknowledge: Sequence[Incident]) -> In
     """Return the most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
     first = group.first
     if first.rule in (ZNODE_RULE, SERVER_DOWN) and first.is_open:  # the row says "Unacknowledged" if any of them is
-        return next((each for each in to_acknowledge if each.rule == first.rule), first)
+        return next((each for each in to_acknowledge if each.rule == first.rule and each in group.incidents), first)
     if first.rule not in CLUSTER_IS_GONE:
         return first
     causes = (each for each in group.incidents if each.rule == NO_LEADER and each.is_open == first.is_open)
@@ -408,7 +408,7 @@ def _describe_notifications(
     alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData
 ) -> tuple[NotificationLine, ...]:
     expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
-    incidents = keep_present_impact(group.incidents, expected)
+    incidents = keep_present_impact(group.still_wrong.incidents, expected)
     lines = describe_group_notifications(incidents, data.notifications, data.progress, expected)
     return hide_routes_of_other_clusters(lines, group.incidents, alerts.reader)
 

@@ -8,7 +8,8 @@ from dataclasses import replace
 from aiohttp import web
 
 from zkdash.access.permissions import Person
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.causes import JOIN_WINDOW_MS
+from zkdash.alerts.incidents import SERVER_DOWN, Incident
 from zkdash.features.alerts.alert_page import render_alert_page
 from zkdash.features.notes.audiences import find_status_pages, list_choices
 from zkdash.features.notes.model import Destination
@@ -55,7 +56,7 @@ async def _render_page(
     visible = visible_to(request)
     if get_policy(request).details and not visible.events.lacks_recent:
         outage = await read_or_none(request.app[ZKDASH], visible.outages.find_of_incident(incident))
-        if outage is not None and _has_outlasted(incident, outage):
+        if outage is not None and _is_own_problem(incident, outage):
             outage = None
         if outage is not None and is_for_share_link(request):  # the incident may be about other clusters, too
             return await render_outage_page(request, outage, event_id=incident.opened_event_id)
@@ -66,9 +67,17 @@ async def _render_page(
     return await render_alert_page(request, incident, errors=errors or {}, public_draft=public_draft, status=status)
 
 
-def _has_outlasted(incident: Incident, outage: Outage) -> bool:
-    """Return whether the outage's page would say "Resolved" about a problem that goes on, such as a dead server."""
-    return incident.is_open and incident.is_from_rule and not incident.has_impact and not outage.is_ongoing
+def _is_own_problem(incident: Incident, outage: Outage) -> bool:
+    """Return whether a problem such as a dead server began before an outage that is over, or has outlasted it.
+
+    The outage's page would show other times and another acknowledgement.
+    """
+    if outage.ended_at is None or not incident.is_from_rule or incident.has_impact:
+        return False
+    if incident.resolved_at is None:
+        return True
+    has_outlasted = incident.resolved_at > outage.ended_at + JOIN_WINDOW_MS
+    return incident.rule == SERVER_DOWN and (has_outlasted or incident.opened_at < outage.started_at)
 
 
 # Actions

@@ -19,6 +19,7 @@ from zkdash.features.alerts.rule_list import RuleList, RuleRow
 from zkdash.features.alerts.rule_page import list_clusters_with_only_srvr, render_rules
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.metric import MetricAbove
+from zkdash.rules.rule import IncidentType
 from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.rendering import is_partial, render
@@ -29,6 +30,15 @@ from zkdash.web.core.visibility import visible_to
 _CHANGED_MEANWHILE = (
     "Somebody has changed this rule since you opened it. Cancel to see that, or save again to replace it."
 )
+_SOURCE_BY_RULE = {
+    **dict.fromkeys(("certificate", "outstanding-requests", "znodes"), ""),
+    **dict.fromkeys(("disk-stall", "election", "followers-behind", "restarted"), "mntr"),
+    **dict.fromkeys(("sessions-lost", "sessions-silent"), "dump"),
+    **dict.fromkeys(("diverged", "snapshot-overdue"), "AdminServer"),
+    **dict.fromkeys(("heap", "jvm-deadlock"), "metricsProvider"),
+    "disk-use": "conf",
+}
+"""Other rules about a metric need `mntr`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +56,7 @@ class RuleEditor:
     changed_alerts: int = 0
     receivers_of_alerts: Sequence[str] = ()
     is_asking: bool = False
+    needed_source: str = ""
     with_only_srvr: Sequence[str] = ()
 
     @property
@@ -113,7 +124,7 @@ async def _try_out(request: web.Request, form: RuleForm) -> RuleEditor:
     row = await RuleList(visible, config).build_row(rule)
     before, after = (_list_settings_of_alerts(request, each, rule.name) for each in (form.config, config))
     changes = [new for old, new in zip(before, after, strict=True) if old != new]
-    needs_mntr = isinstance(getattr(rule, "condition", None), MetricAbove)
+    needed_source = _find_needed_source(rule)
     return RuleEditor(
         form=form,
         row=row,
@@ -123,8 +134,15 @@ async def _try_out(request: web.Request, form: RuleForm) -> RuleEditor:
         ended_alerts=changes.count(None),
         changed_alerts=len(changes) - changes.count(None),
         receivers_of_alerts=row.firing.receivers if row and row.firing and not row.firing.is_silenced else (),
-        with_only_srvr=list_clusters_with_only_srvr(visible) if needs_mntr else (),
+        needed_source=needed_source,
+        with_only_srvr=list_clusters_with_only_srvr(visible) if needed_source else (),
     )
+
+
+def _find_needed_source(rule: IncidentType) -> str:
+    """Return what a rule needs from the servers; "" if `srvr` is enough."""
+    is_metric = isinstance(getattr(rule, "condition", None), MetricAbove)
+    return _SOURCE_BY_RULE.get(rule.name, "mntr" if is_metric else "")
 
 
 def _list_settings_of_alerts(request: web.Request, config: Config, rule: str) -> list[RuleConfig | None]:

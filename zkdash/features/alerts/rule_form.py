@@ -166,6 +166,9 @@ class RuleForm:
         own_source = self.config.rules.find_source(self.rule.name, cluster)
         return PurePath(str(own_source.place)).name if own_source else ""
 
+    def is_default(self, line: Line) -> bool:
+        return line == Line.from_text(self.rule, EVERY_CLUSTER, self.rule.default)
+
     def after(self, action: str) -> RuleForm:
         """Return the form after a button that only changes its lines."""
         lines = list(self.lines)

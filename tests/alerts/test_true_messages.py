@@ -1,6 +1,7 @@
 """A message doesn't pass for a test, a recovery or another message, and an unheard outage stops the heartbeat."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -18,7 +19,8 @@ from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
 from zkdash.alerts.notifiers.discord import build_content
 from zkdash.alerts.notifiers.service_urls import recognise_pasted_url
 from zkdash.alerts.notifiers.text import fit_paragraphs
-from zkdash.alerts.roles import gets_outage_twice
+from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.saved import Saved
 
 
@@ -38,8 +40,25 @@ def test_own_notice_is_only_a_test_for_what_may_restart_servers(options, expecte
 
 
 @pytest.mark.parametrize(("on", "is_twice"), [("*", True), ("LOST RECOVERED", False), ("LOST CRITICAL", False)])
-def test_titles_name_the_session_for_a_webhook_that_gets_everything(on, is_twice):
-    assert gets_outage_twice(route("http://hook.example", on=frozenset(on.split()))) is is_twice
+async def test_titles_name_the_session_for_a_webhook_that_gets_everything(store, on, is_twice):
+    inbox = Inbox()
+    async with alerting(store, Clock(), inbox.route(on=frozenset(on.split()))) as here:
+        await here.observe(lost("a"))
+        await here.wait(60)
+    assert [title.endswith("(session LOST)") for title in inbox.titles] == [is_twice]
+
+
+@pytest.mark.parametrize("is_limit_changed", [False, True])
+async def test_resolution_says_if_only_the_limit_was_changed(store, is_limit_changed):
+    inbox, clock = Inbox(), Clock()
+    firing = Observation("a", clock.now, EventKind.RULE, Cause.FIRING, rule="znodes", severity=Severity.CRITICAL)
+    reason = Sentence(to_phrases("500 znodes"), "a", is_limit_changed=is_limit_changed).to_json()
+    async with alerting(store, clock, inbox.route(on=frozenset({"*"}))) as here:
+        await here.observe(firing)
+        await here.wait(120)
+        await here.observe(replace(firing, at=clock.now, cause=Cause.RESOLVED, reason_phrases=reason))
+        await here.wait(600)
+    assert ["limit was changed" in title for title in inbox.titles] == [False, is_limit_changed]
 
 
 def test_recurrence_has_the_colour_of_its_alert():

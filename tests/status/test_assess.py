@@ -228,6 +228,14 @@ STARTS = {
         202,
     ),
     "recovered": ([given(health="at-risk"), given(), given()], NOW + 1),
+    "application before the settings were saved": (
+        [given(applications=[OFFLINE_PARTITION], application_problem_starts={Rule.UNAVAILABLE: 70})],
+        70,
+    ),
+    "another problem of an application": (
+        [given(applications=[OFFLINE_PARTITION], application_problem_starts={Rule.BEHIND: 70})],
+        NOW,
+    ),
 }
 
 

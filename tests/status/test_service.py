@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.until import until
-from tests.support.website.site import Site, message_with, running_site
+from tests.support.website.site import Site, config_of, message_with, running_site
 from zkdash.access.permissions import OPERATOR_OF_ALL
 from zkdash.alerts.topics import HOLD_CHANGED
 from zkdash.common.clock import format_iso_time, now_ms
@@ -68,6 +68,15 @@ async def test_hidden_and_removed_clusters_are_unknown(site: Site) -> None:
     site.remove("a")
     assert hidden == site.platform.status.get("a")
     assert hidden.level is Level.UNKNOWN
+
+
+async def test_api_states_no_loss_during_the_first_handshake(site: Site) -> None:
+    async def read_state(name):
+        return json.loads(await site.text(f"/api/v1/clusters/{name}"))["state"]
+
+    site.add(config_of("new"))
+    lose(site)
+    assert (await read_state("new"), await read_state("a")) == (None, "LOST")
 
 
 async def test_api_dates_an_outage_like_its_record(site: Site) -> None:

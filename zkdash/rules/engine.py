@@ -215,6 +215,13 @@ class RuleTracker[E]:
             self._engine.log.set_pending(cluster, self, ())
         forget_other_clusters(names, self.states_by_cluster, self._pending_rules)
 
+    def find_condition_starts(self, cluster: str) -> dict[str, int]:
+        """Return since when (UTC ms) each rule's condition has been true, even if the rule isn't firing yet."""
+        starts: dict[str, int] = {}
+        for (rule, _subject), state in self.states_by_cluster.get(cluster, {}).items():
+            starts[rule] = min(state.since, starts.get(rule, state.since))
+        return starts
+
     def evaluate(self, cluster: str, evidence: E) -> None:
         """Record the rules that fire or resolve, unless zkdash itself has a problem that makes evidence doubtful."""
         if not self._engine.log.offline():

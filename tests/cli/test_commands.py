@@ -153,6 +153,7 @@ def test_warnings_fail_only_a_strict_check(conf: Path, capsys: pytest.CaptureFix
     conf.write_text("[grant:all]\nusers = *\n")  # nobody signs in
     assert program.main(["check", "-c", str(conf)]) == 0
     assert program.main(["check", "--strict", "-c", str(conf)]) == 1
+    assert capsys.readouterr().err.count("this grant applies to nobody") == 2
 
 
 @pytest.mark.parametrize(("zone", "exit_code"), [("Europe/Prague", 0), ("Europe/Praha", 1)])
@@ -162,7 +163,6 @@ def test_check_fails_if_a_saved_receiver_is_unusable(tmp_path, monkeypatch, zone
     saved.write_text(f"# Format 1\n[alert:hook]\nurl = https://hook.example/\ntime_zone = {zone}\n")
     saved.chmod(0o600)
     assert program.main(["check", "lab=zk1"]) == exit_code
-    assert capsys.readouterr().err.count("this grant applies to nobody") == 2
 
 
 def test_the_reference_is_a_configuration_without_a_cluster(capsys: pytest.CaptureFixture[str]) -> None:

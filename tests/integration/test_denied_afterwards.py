@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import deque
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import cache, partial
@@ -293,10 +293,10 @@ async def operate(root: ClientSession, session: ClientSession) -> dict[str, str]
     return answers
 
 
-def has_heard_event(listeners: Iterable[Listener], event_id: int) -> bool:
+def has_heard_event(listeners: Collection[Listener], event_id: int) -> bool:
     """Return whether an event has arrived both in the stream and on an open timeline."""
-    heard = "".join(listener.heard for listener in listeners)
-    return f'{{"id":{event_id},' in heard and f'id="event-{event_id}"' in heard
+    signs = (f'{{"id":{event_id},', f'id="event-{event_id}"')
+    return all(any(sign in listener.heard for listener in listeners) for sign in signs)
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from html import unescape
 from itertools import product
 
+import pytest
 from aiohttp import ClientSession, ClientWebSocketResponse, CookieJar, WSServerHandshakeError
 
 from tests.support.until import until
@@ -54,6 +55,11 @@ async def listening(session: ClientSession, urls: Iterable[str]) -> AsyncIterato
     """Open websockets to these URLs, and wait for their initial state. Refused ones are left out."""
     listeners, tasks = {}, []
     async with AsyncExitStack() as stack:
+        # The site shares its event loop with the listeners, so on a busy machine it would drop them as too slow.
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        patch.setattr("zkdash.web.live.viewers.PING_INTERVAL_S", None)
+        patch.setattr("zkdash.web.live.viewers.BACKLOG_BYTES", 1 << 30)
+        patch.setattr("zkdash.features.timeline.api.SEND_TIMEOUT_S", None)
         for url in urls:
             try:
                 socket = await stack.enter_async_context(session.ws_connect(url))

@@ -222,10 +222,11 @@ async def test_application_that_vanishes_during_its_outage_stays_in_trouble_for_
     assert "its znodes have disappeared" in desk.timeline
     await desk.restart()
     await desk.watch(22 * HOUR_MS)
-    assert desk.history_of(UNAVAILABLE) == ["critical"]
+    assert desk.history_of(UNAVAILABLE) == ["critical", "critical"]
+    assert "Its znodes were deleted" in [event.reason for event in desk.log if event.rule == UNAVAILABLE][-1]
 
     await desk.watch(2 * HOUR_MS)
-    assert (desk.statuses, desk.history_of(UNAVAILABLE)) == ((), ["critical", "unwatched"])
+    assert (desk.statuses, desk.history_of(UNAVAILABLE)) == ((), ["critical", "critical", "unwatched"])
 
 
 async def test_application_that_returns_after_it_has_vanished_recovers(desk: ApplicationDesk) -> None:
@@ -235,7 +236,7 @@ async def test_application_that_returns_after_it_has_vanished_recovers(desk: App
     await desk.watch(HOUR_MS)
     desk.plant(tree("kafka"))
     await desk.watch()
-    assert desk.history_of(UNAVAILABLE) == ["critical", "recovered"]
+    assert desk.history_of(UNAVAILABLE) == ["critical", "critical", "recovered"]
 
 
 # Retired and forgotten

@@ -113,7 +113,7 @@ def test_zkdash_knows_which_replicas_of_solr_serve(
     programs.wait(lambda: is_split(ports[0]), "the new shards to be active")
     programs.wait(lambda: not details(dash, "solr")["problems"] and not cannot_lead(ports[0]), "all replicas to serve")
     programs.kill(f"{ports[1]}")
-    wait_summary(dash, "solr", "1 of 2 nodes, 1 shard without a leader")
+    wait_summary(dash, "solr", "1 of 2 nodes, 2 collections, 1 shard without a leader")
     programs.wait(lambda: critical(dash) == cannot_lead(ports[0]) == {"logs/shard1"}, "both to miss the same leader")
     programs.wait(lambda: said() == replicas(ports[0]), "zkdash and Solr to say the same")
     assert any(serves for _, serves in said().values())

@@ -28,7 +28,7 @@ SUMMARIES = {
     "patroni": ("patroni", "shopdb: primary pg3, 2 of 3 members"),
     "pulsar": ("pulsar", "2 brokers, leader 127.0.0.1:30341"),
     "solr": ("solr", "2 nodes, 2 collections"),
-    "solr-down": ("solr", "0 of 2 nodes, 3 shards unavailable"),
+    "solr-down": ("solr", "0 of 2 nodes, 2 collections, 3 shards unavailable"),
     "spark": ("spark", "2 masters, 1 worker, 0 applications"),
 }
 

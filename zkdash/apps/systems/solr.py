@@ -136,7 +136,7 @@ def _read_model(reading: Reading) -> Solr:
     nodes_summary = f"{len(live_nodes)} of {node_count} nodes" if missing_nodes else count(node_count, "node")
     shard_faults = _describe_shard_faults([shard for _, shard in active_shards])
     return Solr(
-        summary=f"{nodes_summary}, {shard_faults or count(len(collections), 'collection')}",
+        summary=", ".join([nodes_summary, count(len(collections), "collection"), *shard_faults]),
         problems=tuple(problems),
         nodes=live_nodes,
         missing=missing_nodes,
@@ -146,13 +146,13 @@ def _read_model(reading: Reading) -> Solr:
     )
 
 
-def _describe_shard_faults(shards: Sequence[Shard]) -> str:
+def _describe_shard_faults(shards: Sequence[Shard]) -> list[str]:
     parts = []
     if unavailable := sum(not shard.serving_count for shard in shards):
         parts.append(f"{count(unavailable, 'shard')} unavailable")
     if read_only := sum(shard.serving_count > 0 and not shard.is_writable for shard in shards):
         parts.append(f"{count(read_only, 'shard')} without a leader")
-    return ", ".join(parts)
+    return parts
 
 
 def _list_collection_paths(znodes: Znodes, name: str) -> list[str]:
@@ -260,17 +260,18 @@ def _find_problems(
         own_state = f"collections/{collection}/state.json"
         path = znodes.path(own_state if znodes.has(own_state) else SHARED_STATES)
         subject = f"{collection}/{shard.name}"
+        name = f"{collection}: {shard.name or 'a shard without a name'}"
         if not shard.serving_count:
             reason = "no active replicas" if shard.replicas else "no replicas"
-            text = f"{collection}: {shard.name} is unavailable ({reason})."
+            text = f"{name} is unavailable ({reason})."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path)
             continue
         if not shard.is_writable:
             reason = "leader election in progress" if shard.is_electing else "no leader can be elected"
-            text = f"{collection}: {shard.name} can't accept writes ({reason})."
+            text = f"{name} can't accept writes ({reason})."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path, brief=shard.is_electing)
         if shard.serving_count < len(shard.replicas):
-            text = f"{collection}: {shard.name} has {shard.serving_count} of {len(shard.replicas)} replicas active."
+            text = f"{name} has {shard.serving_count} of {len(shard.replicas)} replicas active."
             yield Problem(Rule.BEHIND, text, subject, path=path)
     for node in missing_nodes:
         yield Problem(Rule.MEMBER_MISSING, f"{node} is missing.", node, path=znodes.path("live_nodes"))

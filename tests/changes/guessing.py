@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
@@ -26,14 +27,18 @@ class Guess:
 def guess_tests(seconds_by_test: Mapping[str, float], changed_files: Collection[str], budget_s: float) -> Guess:
     """Take the tests of changed test files, then those named like a change, and then those that only mention one.
 
-    Within each group, the cheapest come first. Test files are read from the working directory.
+    Within each group, the cheapest come first. In the last one, the time of a file is divided by its mentions, because
+    most files mention a name such as "config" once. Test files are read from the working directory.
     """
     names = set(map(name_of, changed_files))
-    distances = {file: find_distance(file, changed_files, names) for file in set(map(file_of, seconds_by_test))}
-    related = [test for test in seconds_by_test if distances[file_of(test)] is not None]
+    seconds_by_file: defaultdict[str, float] = defaultdict(float)
+    for test, seconds in seconds_by_test.items():
+        seconds_by_file[file_of(test)] += seconds
+    ranks = {file: rank_file(file, seconds, changed_files, names) for file, seconds in seconds_by_file.items()}
+    related = [test for test in seconds_by_test if ranks[file_of(test)] is not None]
 
     guess = Guess()
-    for test in sorted(related, key=lambda test: (distances[file_of(test)], seconds_by_test[test])):
+    for test in sorted(related, key=lambda test: (ranks[file_of(test)], seconds_by_test[test])):
         budget_s -= seconds_by_test[test]
         (guess.tests if budget_s >= 0 else guess.left_out).append(test)
     return guess
@@ -45,18 +50,21 @@ def name_of(file: str) -> str:
     return package[1] if package else PurePath(file).stem
 
 
-def find_distance(test_file: str, changed_files: Collection[str], names: Collection[str]) -> int | None:
+def rank_file(
+    test_file: str, seconds: float, changed_files: Collection[str], names: Collection[str]
+) -> tuple[int, float] | None:
+    """Return a sort key, or None if the file has nothing to do with the changes."""
     if test_file in changed_files:
-        return 0
-    if mentions(test_file, names):
-        return 1
-    if mentions(Path(test_file).read_text(), names):
-        return 2
+        return 0, 0
+    if count_mentions(test_file, names):
+        return 1, 0
+    if mentions := count_mentions(Path(test_file).read_text(), names):
+        return 2, seconds / mentions
     return None
 
 
-def mentions(text: str, names: Iterable[str]) -> bool:
-    return any(name in text and re.search(rf"(?<![a-z]){re.escape(name)}(?![a-z])", text) for name in names)
+def count_mentions(text: str, names: Iterable[str]) -> int:
+    return sum(len(re.findall(rf"(?<![a-z]){re.escape(name)}(?![a-z])", text)) for name in names if name in text)
 
 
 def estimate_seconds(test: str, markers: Collection[str]) -> float:

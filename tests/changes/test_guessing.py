@@ -60,3 +60,9 @@ def test_closest_and_cheapest_tests_fill_the_time(changed_files, budget_s, chose
     guess = guess_tests(SECONDS_BY_TEST, changed_files, budget_s)
     assert [test.partition("::")[2] for test in guess.tests] == chosen.split()
     assert [test.partition("::")[2] for test in guess.left_out] == left_out.split()
+
+
+def test_file_that_often_mentions_a_change_comes_before_a_cheaper_one():
+    Path("tests/test_often.py").write_text("charts, charts, charts, charts")
+    seconds_by_test = {"tests/browser/test_locales.py::tooltip": 2, "tests/test_often.py::test": 4}
+    assert guess_tests(seconds_by_test, ["templates/charts/page.html"], 5).tests == ["tests/test_often.py::test"]

@@ -254,7 +254,7 @@ def _judge_muting(channel: Channel, messages: list[Message], outcome: Outcome, t
 
 
 def _judge_notices(route: Route, messages: list[Message], truth: Truth) -> Iterator[Finding]:
-    notices = [message for message in messages if message.type == "test"]
+    notices = [message for message in messages if message.is_notice]
     if route.is_hook or route.path:
         yield from (Finding("needless-run", each.at, f'{route.name} got "{each.data["title"]}"') for each in notices)
         return
@@ -273,7 +273,7 @@ def _judge_ends_of_notices(route: Route, messages: list[Message], truth: Truth) 
         return
 
     problems = truth.facts["disk full"] | truth.facts["discovery failing"]
-    for notice in (message for message in messages if message.type == "test"):
+    for notice in (message for message in messages if message.is_notice):
         deadline = truth.delay(notice.at, OUT_S, problems)
         is_due = deadline in truth.story and not truth.stopped.within(notice.at - OUT_S, deadline)
         if is_due and not any(notice.at <= end.at <= deadline for end in ends):

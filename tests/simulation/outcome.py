@@ -39,6 +39,11 @@ class Message(NamedTuple):
     mentions_people: bool = False
 
     @property
+    def is_notice(self) -> bool:
+        """Whether it's about zkdash itself. Hooks would get that as a test."""
+        return self.type in ("zkdash.notice", "test")
+
+    @property
     def alerts(self) -> list[dict[str, Any]]:
         """The end of a notice about zkdash itself lists one with the id 0, which is left out."""
         return [alert for alert in self.data["incidents"] if alert["id"]]

@@ -76,6 +76,14 @@ async def test_alert_says_when_the_last_instance_has_left():
     for found in (znode(children=1), None):
         watch.read(found)
     assert ["has 1 child" in event.reason for event in watch.log] == [True, False]
+    assert [", since " in event.reason for event in watch.log] == [True, False]
+
+
+@pytest.mark.parametrize(("age_ms", "shown"), [(6_000, "5 s"), (HOUR_MS + 6_000, "1 h")])
+async def test_age_in_an_alert_stays_true(age_ms, shown):
+    watch = Watch("age > 5s")
+    watch.read(znode(changed=NOW), age_ms)
+    assert f"hasn't changed for more than {shown}" in watch.log[0].reason
 
 
 @pytest.mark.parametrize(

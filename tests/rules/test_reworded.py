@@ -26,7 +26,7 @@ def incident_with(reason: str, phrases: str = "") -> Incident:
 
 
 async def test_incident_knows_its_beginning_and_advice_in_any_words(monkeypatch: pytest.MonkeyPatch) -> None:
-    def reworded(*_: object) -> tuple[Phrase, ...]:
+    def reworded(*_: object, **__: object) -> tuple[Phrase, ...]:
         return Phrase("Too many. Look at this!"), Phrase(" Try something.", is_advice=True)
 
     monkeypatch.setattr("zkdash.rules.firing._explain_firing", reworded)

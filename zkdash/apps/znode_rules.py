@@ -244,9 +244,11 @@ def _describe_znode(condition: ZnodeCondition, znode: Znode, now: int, *, is_tru
             return "has changed" if is_true else "hasn't changed for 5 minutes"
         case "fewer" | "more":
             return f"has {count(stat.numChildren, 'child', 'children')} (limit {condition.limit:,.0f})"
+        case "older" if is_true:  # the alert keeps this text while the znode gets older
+            age_ms = max((now - stat.mtime) // MINUTE_MS * MINUTE_MS, 1000 * condition.limit)
+            return f"hasn't changed for more than {format_duration(age_ms)}"
         case "older":
-            age = format_duration((now - stat.mtime) // MINUTE_MS * MINUTE_MS)
-            return f"was last changed {age} ago" if is_true else f"was changed {age} ago"
+            return f"was changed {format_duration(max(0, now - stat.mtime))} ago"
     return "matches the expression" if is_true else "no longer matches the expression"
 
 

@@ -221,6 +221,7 @@ def _apply_true_evaluation(
         state = replace(state, reported_count=evaluation.affected_count)
     if evaluation.level is not None and not _is_rise_pending(state, delay_s, now):
         state = replace(state, level=evaluation.level, rising_since=None)
+    has_changed = state.firing_severity is not None and evaluation.summary != state.reported_summary
     state = replace(state, reported_summary=evaluation.summary, reported_at=now, caused_by=evaluation.caused_by)
     usual_at = state.since + round(delay_s * 1000)
     rule, subject = key
@@ -229,7 +230,7 @@ def _apply_true_evaluation(
         subject=subject,
         firing=True,
         severity=severity,
-        reason=_explain_firing(evaluation, state.since, delay_s),
+        reason=_explain_firing(evaluation, state.since, delay_s, has_changed=has_changed),
         since=state.since,
         advice=evaluation.advice,
         outage=evaluation.outage,
@@ -277,7 +278,7 @@ def _is_report_outdated(state: RuleState, evaluation: Evaluation, now: int) -> b
     return state.reported_count is not None and affected_count is not None and affected_count > state.reported_count
 
 
-def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple[Phrase, ...]:
+def _explain_firing(evaluation: Evaluation, since: int, delay_s: float, *, has_changed: bool) -> tuple[Phrase, ...]:
     """Describe why a rule fires: the value, the limit, the start time and what to check next."""
     limit = ""
     if evaluation.limit and delay_s:
@@ -285,7 +286,9 @@ def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple
     elif evaluation.limit:
         limit = f" (limit {evaluation.limit})"
 
-    texts: list[Text] = [evaluation.summary, limit, Phrase(f", since {format_iso_time(since)}", is_timing=True), "."]
+    # If the summary has changed, it hasn't been true since the start.
+    start = f"{'; the problem began at' if has_changed else ', since'} {format_iso_time(since)}"
+    texts: list[Text] = [evaluation.summary, limit, Phrase(start, is_timing=True), "."]
     if evaluation.cause:
         texts += [" Cause: ", evaluation.cause, "."]
     if evaluation.advice:

@@ -48,17 +48,30 @@ async def test_titles_name_the_session_for_a_webhook_that_gets_everything(store,
     assert [title.endswith("(session LOST)") for title in inbox.titles] == [is_twice]
 
 
+async def fire_and_resolve(here, clock, *, is_limit_changed):
+    firing = Observation("a", clock.now(), EventKind.RULE, Cause.FIRING, rule="znodes", severity=Severity.CRITICAL)
+    await here.observe(firing)
+    await here.wait(40)
+    reason = Sentence(to_phrases("500 znodes"), "a", is_limit_changed=is_limit_changed).to_json()
+    await here.observe(replace(firing, at=clock.now(), cause=Cause.RESOLVED, reason_phrases=reason))
+    await here.wait(40)
+
+
 @pytest.mark.parametrize("is_limit_changed", [False, True])
 async def test_resolution_says_if_only_the_limit_was_changed(store, is_limit_changed):
     inbox, clock = Inbox(), Clock()
-    firing = Observation("a", clock.now, EventKind.RULE, Cause.FIRING, rule="znodes", severity=Severity.CRITICAL)
-    reason = Sentence(to_phrases("500 znodes"), "a", is_limit_changed=is_limit_changed).to_json()
     async with alerting(store, clock, inbox.route(on=frozenset({"*"}))) as here:
-        await here.observe(firing)
-        await here.wait(120)
-        await here.observe(replace(firing, at=clock.now, cause=Cause.RESOLVED, reason_phrases=reason))
-        await here.wait(600)
+        await fire_and_resolve(here, clock, is_limit_changed=is_limit_changed)
     assert ["limit was changed" in title for title in inbox.titles] == [False, is_limit_changed]
+
+
+@pytest.mark.parametrize(("is_limit_changed", "last_word"), [(False, "Flapping"), (True, "Resolved: the limit was")])
+async def test_changed_limit_is_no_flapping(store, is_limit_changed, last_word):
+    inbox, clock = Inbox(), Clock()
+    async with alerting(store, clock, inbox.route(on=frozenset({"*"}))) as here:
+        for is_last in (False, False, True):
+            await fire_and_resolve(here, clock, is_limit_changed=is_last and is_limit_changed)
+    assert inbox.titles[-1].startswith(last_word)
 
 
 def test_recurrence_has_the_colour_of_its_alert():

@@ -37,6 +37,11 @@ class Event(Observation):
         return Sentence.from_json(self.reason_phrases).is_unwatched
 
     @property
+    def is_limit_changed(self) -> bool:
+        """Whether a rule only stopped firing because somebody changed its limit."""
+        return bool(self.reason_phrases) and Sentence.from_json(self.reason_phrases).is_limit_changed
+
+    @property
     def has_new_addresses(self) -> bool:
         """Whether zkdash starts to watch a cluster that has none of its earlier addresses any more."""
         return self.cause is Cause.STARTING and bool(self.reason)

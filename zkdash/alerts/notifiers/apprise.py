@@ -17,6 +17,7 @@ from cachetools import LRUCache
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import (
     MAX_ERROR_LENGTH,
+    NOT_SENT_TO_ALL,
     Message,
     Secrets,
     SendResult,
@@ -206,7 +207,7 @@ class AppriseSettings(AttemptSettings):
         beginnings = ", ".join(f"{recipient[:_SHOWN_LETTERS_OF_ADDRESS]}…" for recipient in recipients)
         who = count(len(recipients), "recipient") + (f" ({beginnings})" if destination.mail_mode else "")
         why = explain_log(refusals[0].log_lines, self.secrets().hide, destination)
-        return f"sent, but not to {who}: {why}"[:MAX_ERROR_LENGTH]
+        return f"{NOT_SENT_TO_ALL} {who}: {why}"[:MAX_ERROR_LENGTH]
 
     def _find_destination(self) -> Destination:
         service = parse_apprise_url(self.url)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED
 from zkdash.common.clock import format_duration
 from zkdash.common.events import NO_ANSWER_S, Severity
+from zkdash.common.words import count
 from zkdash.config import Config, values
 from zkdash.config.rules import RuleConfig, Unit, ZnodeRuleConfig
 from zkdash.rules.metric import MetricAbove, format_amount
@@ -17,8 +18,8 @@ _ZNODE_CONDITIONS = {
     "missing": "Missing",
     "exists": "Exists",
     "changed": "Changed",
-    "fewer": "< {limit:,.0f} children",
-    "more": "> {limit:,.0f} children",
+    "fewer": "< {children}",
+    "more": "> {children}",
     "scarce": "< {limit:,.0f} znodes",
     "older": "> {age} old",
     "matches": "Matches",
@@ -63,7 +64,8 @@ def describe_limits(rule: IncidentType, settings: RuleConfig | None) -> Limits:
 
 def describe_znode_limits(rule: ZnodeRuleConfig) -> Limits:
     condition = rule.condition
-    text = _ZNODE_CONDITIONS[condition.kind].format(limit=condition.limit, age=format_seconds(condition.limit))
+    children, age = count(round(condition.limit), "child", "children"), format_seconds(condition.limit)
+    text = _ZNODE_CONDITIONS[condition.kind].format(limit=condition.limit, children=children, age=age)
     return Limits({Severity(rule.severity): text}, format_seconds(rule.for_s) if rule.for_s else "")
 
 

@@ -6,9 +6,10 @@ from tests.features.alerts.test_alert_lists import record, record_outage_with_re
 from tests.support.website.fleet import acknowledge, lose
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
-from tests.support.website.trouble import report_server
+from tests.support.website.trouble import report_rule, report_server
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Severity
+from zkdash.common.events import Cause, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.store.incidents import IncidentFilter
 
 
@@ -50,3 +51,12 @@ async def test_server_that_was_down_before_an_outage_has_its_own_page(site, bega
     (alert,) = await site.platform.alerts.incidents(IncidentFilter(rules=("server-down",)))
     page = await site.text(f"/alerts/incidents/{alert.id}")
     assert ("Export postmortem" not in page) is has_own_page
+
+
+@pytest.mark.parametrize("is_limit_changed", [False, True])
+async def test_lists_tell_a_changed_limit_from_a_recovery(site, is_limit_changed):
+    await report_rule(site, "a", "znodes")
+    reason = Sentence(to_phrases("500 znodes"), "a", is_limit_changed=is_limit_changed)
+    await report_rule(site, "a", "znodes", Cause.RESOLVED, reason.to_json())
+    for path in ("/alerts", "/alerts/history"):
+        assert ("Limit changed" in await site.text(path)) is is_limit_changed, path

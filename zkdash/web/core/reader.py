@@ -140,7 +140,7 @@ class Reader:
             reason=self._redact_reason(incident),
             reason_phrases=self._redact_phrases(incident.reason_phrases),
             resolved_why=resolved_why,
-            resolved_why_phrases="",
+            resolved_why_phrases=self._redact_phrases(incident.resolved_why_phrases),
         )
 
     def redact_outage(self, outage: Outage) -> Outage:

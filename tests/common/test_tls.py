@@ -99,7 +99,7 @@ class Company:
             (route,) = self.configured(f"[alert:a]\ntimeout = 1m\n{lines}{options}").alerts
             self.error = (await route.settings.send(delivery(message()), message(), NOW)).error
         elif client == "heartbeat":
-            self.error = await heartbeat._call(url)
+            self.error = (await heartbeat._call("GET", url)).error
         elif client == "sign-in":
             with contextlib.suppress(ProviderDown):
                 await Provider(OidcConfig(issuer=url)).can_add_groups_scope()

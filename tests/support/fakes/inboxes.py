@@ -56,7 +56,7 @@ class Inbox:
         self.ids.append(delivery.id)
         self.messages.append(message)
         kind = message["data"]["kind"]
-        if kind == "test" and self.acknowledges:
+        if kind in ("test", "notice") and self.acknowledges:
             self.open_alerts[delivery.id] = set()
         for incident in message["data"]["incidents"]:
             key = thread_of(incident) if self.acknowledges else incident["id"]

@@ -24,8 +24,6 @@ _SENDING_S = 10
 _COLLECTING_S = 5
 _GROUP_WAIT_S = 30
 _LEFTOVER_S = 360
-_LEFTOVER_BEGINS_S = 60
-"""What begins so soon after an outage counts as left over from it."""
 _RISE_S = 30
 """Only after its rule's delay can an alert that has improved be worse again."""
 
@@ -208,15 +206,6 @@ def _has_got_outage_without_chat(route: Route, alert: dict, at: float, outcome: 
     def find_last_outage(messages: list[Message]) -> float:
         outages = [each for each in messages if any(map(is_own_outage, each.alerts))]
         return max((each.at for each in outages if each.at < at), default=-math.inf)
-
-    def find_last_end(messages: list[Message]) -> float:
-        ends = [
-            outcome.to_story_time(each["resolved_at"]) for one in messages for each in one.alerts if is_own_outage(each)
-        ]
-        return max((end for end in ends if end < at), default=-math.inf)
-
-    if find_last_end(outcome.chat) < at - _LEFTOVER_BEGINS_S <= find_last_end(outcome.messages[route.name]):
-        return True  # the route also got stalled writes, for example, and they ended just late enough
 
     got_at = find_last_outage(outcome.messages[route.name])
     return got_at > max(at - _LEFTOVER_S, find_last_outage(outcome.chat) + _SENDING_S)

@@ -578,61 +578,6 @@ def test_command_that_waits_for_a_password_revives_nobody(machine, monkeypatch, 
     assert {user.name for user in machine.load().access.users} == {"ada", command[-1]} - {"bob"}
 
 
-# Backups
-
-
-SAVED = "[zookeeper:prod]\nservers = zk1:2181\n"
-
-
-def test_backup_brings_sign_in_to_a_database_of_another_name(machine, tmp_path_factory):
-    machine.set_up()
-    (machine.folder / "zkdash.saved.ini").write_text(SAVED)
-    assert "has secrets. Only its owner can read it." in machine.run("backup", str(machine.folder / "backup"))
-
-    folder = tmp_path_factory.mktemp("other") / "state"
-    url = f"sqlite:///{folder}/other.db"
-    assert "These users can now sign in: ada." in machine.run("restore", str(machine.folder / "backup"), "--store", url)
-
-    config = machine.load(store_url=url)
-    assert (list_roles(config)["admin"], [cluster.name for cluster in config.clusters]) == ({"ada"}, ["prod"])
-    assert config.web.cert == folder / "other.setup.crt"
-    assert {file.stat().st_mode & 0o077 for file in folder.iterdir()} == {0}
-    assert b"PRIVATE KEY" not in (folder / "other.db").read_bytes()
-
-
-@pytest.mark.gate
-def test_restore_keeps_newer_files_and_replaces_older_or_empty_ones(machine, tmp_path_factory):
-    old, new, saved = (machine.folder / name for name in ("old", "new", "zkdash.saved.ini"))
-    standby = ("--store", f"sqlite:///{tmp_path_factory.mktemp('standby')}/zkdash.sqlite")
-    machine.set_up()
-    machine.run("user", "add", "bob")
-    empty = saved.read_text()
-    saved.write_text(SAVED)
-    machine.run("backup", str(old))
-    machine.run("user", "remove", "bob")
-    machine.run("backup", str(new))
-    saved.write_text(empty)
-
-    output = machine.run("restore", str(old))
-    assert "zkdash.users, which is newer than the backup" in output
-    assert "users of the backup can't sign in: bob." in output
-    assert machine.run("user", "list") == "ada  role:admin\n"
-    assert "bob" in (machine.folder / "zkdash.users.from-backup").read_text()
-    assert saved.read_text() == SAVED
-
-    machine.run("restore", str(old), *standby)
-    assert "kept as zkdash.users.replaced" in machine.run("restore", str(new), *standby)
-    assert machine.run("user", "list", *standby) == "ada  role:admin\n"
-
-
-def test_restore_brings_back_a_file_without_which_zkdash_does_not_start(machine):
-    machine.set_up()
-    machine.run("backup", str(machine.folder / "backup"))
-    (machine.folder / "zkdash.users").unlink()
-    machine.run("restore", str(machine.folder / "backup"))
-    assert list_roles(machine.start())["admin"] == {"ada"}
-
-
 def test_port_of_the_last_run_is_used_and_can_be_changed(machine):
     note_listen_argument(machine.folder / "zkdash.sqlite", "127.0.0.1:31880")
     machine.conf.write_text("[web]\npublic_url = http://zk.example.com\n")

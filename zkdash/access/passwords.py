@@ -141,7 +141,7 @@ def _read_file_state(path: Path | None) -> _FileState:
     return _FileState(ctime_ns=status.st_ctime_ns, size=status.st_size, inode=status.st_ino, mode=status.st_mode)
 
 
-def _looks_unfinished(text: str, previous: str) -> bool:
+def looks_unfinished(text: str, previous: str) -> bool:
     """Return whether a users file is empty, or ends in the middle of one of its previous lines."""
     if not text:
         return True
@@ -184,9 +184,12 @@ class Users:
         return None if user is None else fingerprint_password(user)
 
     def settled_at(self) -> int | None:
-        """Return the time (UTC ms) of the file's last change; None if it's too recent or hasn't been loaded."""
+        """Return the time (UTC ms) of the file's last change; None if it's too recent or hasn't been loaded.
+
+        An empty file never settles. It's an accident, and a restore must give the users back with their tokens.
+        """
         state = self._file_state
-        if self.trouble or state is None or state != _read_file_state(self._path):
+        if self.trouble or not self._text or state is None or state != _read_file_state(self._path):
             return None
         changed_at = state.ctime_ns // 1_000_000
         return changed_at if now_ms() - changed_at >= MIN_UNCHANGED_MS else None
@@ -208,7 +211,7 @@ class Users:
                 users = await asyncio.to_thread(parse_users, text)
                 if path != self._path:
                     return False  # the configuration was reloaded in the meantime
-                if users != self.all and _looks_unfinished(text, self._text):
+                if users != self.all and looks_unfinished(text, self._text):
                     self._refuse_unfinished_file_at_first()
             except ValueError as error:
                 self._report_trouble(path, str(error))

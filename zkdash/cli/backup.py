@@ -8,11 +8,11 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import signal
 import stat
 import sys
-import tempfile
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -30,7 +30,7 @@ from zkdash.config.ini import ConfigError, Document, read
 from zkdash.config.sections import find_forms
 from zkdash.config.sign_in_file import SetupFiles, find_setup_files
 from zkdash.config.store import read_store
-from zkdash.store.backup import BackedUpFile, back_up, database_file
+from zkdash.store.backup import BackedUpFile, back_up, database_file, open_unnamed_backup
 
 NICENESS = 10
 """Lets a running zkdash have the processor first."""
@@ -49,13 +49,12 @@ class Installed:
 def parser() -> Parser:
     parser = Parser(prog="zkdash backup", description=__doc__)
     parser.add_argument("file", metavar="FILE", help="the backup file, which is overwritten; - for standard output")
-    add_store_options(parser)
+    add_config_option(parser, "the configuration with [store] url")
+    add_store_option(parser)
     return parser
 
 
-def add_store_options(parser: Parser) -> None:
-    """Add the arguments that say which database is meant."""
-    add_config_option(parser, "the configuration with [store] url")
+def add_store_option(parser: Parser) -> None:
     parser.add_argument("--store", metavar="URL", help="the database, like [store] url: sqlite:///zkdash.sqlite")
 
 
@@ -81,12 +80,13 @@ def run(options: argparse.Namespace) -> int:
         os.nice(NICENESS)
 
     files = collect_files(installed.files) if installed.files else []
-    if options.file != "-":
-        back_up(database, Path(options.file), files)
-        say(f"Backed up {database} to {options.file}")
-        is_private = not Path(options.file).stat().st_mode & _ACCESS_OF_OTHERS
-    else:
-        is_private = _back_up_to_stdout(database, files)
+    with stopping_as_with_ctrl_c():
+        if options.file != "-":
+            back_up(database, Path(options.file), files)
+            say(f"Backed up {database} to {options.file}")
+            is_private = not Path(options.file).stat().st_mode & _ACCESS_OF_OTHERS
+        else:
+            is_private = _back_up_to_stdout(database, files)
 
     protection = "Only its owner can read it." if is_private else "Keep it where only you can read it (chmod 600)."
     notes = [f"The backup has secrets. {protection}"]
@@ -102,16 +102,33 @@ def _back_up_to_stdout(database: Path, files: Sequence[BackedUpFile]) -> bool:
     """Return whether only its owner can read the output."""
     if sys.stdout.isatty():
         raise StartError("a backup isn't text: redirect it, as in zkdash backup - > FILE")
-    is_private = False
-    with suppress(OSError):
-        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
-            os.fchmod(sys.stdout.fileno(), 0o600)
-            is_private = not os.fstat(sys.stdout.fileno()).st_mode & _ACCESS_OF_OTHERS
+    output = sys.stdout.fileno()
+    before = os.fstat(output)
+    is_file = stat.S_ISREG(before.st_mode)
+    if is_file:
+        with suppress(OSError):
+            os.fchmod(output, 0o600)
 
-    with tempfile.TemporaryDirectory(dir=database.parent if database.parent.is_dir() else None) as folder:
-        copy = Path(folder, "copy")
-        back_up(database, copy, files)
-        file = copy.open("rb")  # it has no name while a slow reader takes it
-    with file:
-        shutil.copyfileobj(file, sys.stdout.buffer)
-    return is_private
+    with open_unnamed_backup(database, files) as copy, ExitStack() as if_unfinished:
+        if is_file:
+            if_unfinished.callback(os.ftruncate, output, before.st_size)
+        try:
+            with open(output, "wb", closefd=False) as target:  # what stays in stdout's buffer would fail again at exit
+                shutil.copyfileobj(copy, target)
+        except OSError as error:
+            raise StartError(f"can't write the backup to standard output: {error.strerror}") from None
+        if_unfinished.pop_all()
+    return is_file and not os.fstat(output).st_mode & _ACCESS_OF_OTHERS
+
+
+@contextmanager
+def stopping_as_with_ctrl_c() -> Iterator[None]:
+    """Clean up when timeout, systemd or a closed terminal ends the command."""
+    numbers = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) is signal.SIG_DFL]
+    for number in numbers:
+        signal.signal(number, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for number in numbers:
+            signal.signal(number, signal.SIG_DFL)

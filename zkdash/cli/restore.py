@@ -4,24 +4,36 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import shlex
 import shutil
 import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
-from zkdash.cli.backup import Installed, add_store_options, read_installed
-from zkdash.cli.backup_files import check_saved_sections_are_configured, restore_files
-from zkdash.cli.program import Parser, say
+from zkdash.cli.backup import Installed, add_store_option, read_installed, stopping_as_with_ctrl_c
+from zkdash.cli.backup_files import check_saved_sections_are_configured
+from zkdash.cli.program import Parser, add_config_arguments, say
+from zkdash.cli.restore_check import check_result
+from zkdash.cli.restore_files import WrittenFile, restore_files
+from zkdash.cli.store_writes import write_store
 from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.progress import TerminalProgress
+from zkdash.common.scratch import scratch_folder
 from zkdash.common.words import count
 from zkdash.store import Store, sign_in_setup
-from zkdash.store.backup import check_backup, database_file, read_backed_up_files, restore
-from zkdash.store.errors import StoreUnavailable
+from zkdash.store.backup import (
+    RestoreReport,
+    backup_requires_sign_in,
+    check_backup,
+    database_file,
+    read_backed_up_files,
+    restoring,
+)
 from zkdash.store.revocations import Credential, RestoredAccess, RestoredSilences, SilenceSummary
 
 
@@ -34,7 +46,8 @@ def parser() -> Parser:
     source.add_argument(
         "--set-aside", action="store_true", help="PostgreSQL: move zkdash's tables to a new schema, before a restore"
     )
-    add_store_options(parser)
+    add_config_arguments(parser, "the clusters that zkdash gets on its command line, if the configuration names them")
+    add_store_option(parser)
     return parser
 
 
@@ -45,18 +58,25 @@ def run(options: argparse.Namespace) -> int:
         _set_tables_aside(store)
         return 0
 
-    with _open_backup(options.file) as backup:
+    with stopping_as_with_ctrl_c(), _open_backup(options.file) as backup:
         source = "standard input" if backup != options.file else str(backup)
         if store.is_sqlite:
-            access = _restore_sqlite(backup, source, installed)
+            report, undo_commands = _restore_sqlite(backup, source, installed, options)
         else:
-            access = _fill_postgresql(backup, source, store, installed)
+            report, undo_commands = RestoreReport(_fill_postgresql(backup, source, store, installed)), []
+        needs_sign_in = backup_requires_sign_in(backup)
 
     has_own_sign_in = (installed.document.section("access").get("sign_in") or "none").lower() != "none"
-    if installed.files and installed.files.sign_in.exists() and not has_own_sign_in:
-        asyncio.run(_require_sign_in(store))
-    _report_access(access)
-    _report_silences(access.silences)
+    has_sign_in_file = installed.files is not None and installed.files.sign_in.exists() and not has_own_sign_in
+    if not needs_sign_in and (has_sign_in_file or report.lineage.required_sign_in):
+        write_store(installed.store_url, partial(sign_in_setup.require_sign_in, new_link_owner=""))
+        needs_sign_in = True
+
+    _report_access(report.access)
+    _report_silences(report.access.silences)
+    if undo_commands:
+        say("\n  ".join(["To undo this restore, run the following while zkdash is stopped:", *undo_commands]))
+    check_result(options, needs_sign_in=needs_sign_in)
     say("Start zkdash now.")
     return 0
 
@@ -70,9 +90,9 @@ def _open_backup(file: Path) -> Iterator[Path]:
     if sys.stdin.isatty():
         raise StartError("redirect the backup into this command, as in zkdash restore - < FILE")
 
-    with tempfile.TemporaryDirectory(prefix="zkdash-restore-") as folder:
-        copy = Path(folder, "standard-input")
+    with ExitStack() as stack:
         try:
+            copy = stack.enter_context(scratch_folder(Path(tempfile.gettempdir()))) / "standard-input"
             with copy.open("wb") as target:
                 shutil.copyfileobj(sys.stdin.buffer, target)
         except OSError as error:
@@ -85,16 +105,41 @@ def _open_backup(file: Path) -> Iterator[Path]:
             raise StartError(str(error).replace(str(copy), "standard input")) from error
 
 
-def _restore_sqlite(backup: Path, source: str, installed: Installed) -> RestoredAccess:
-    database, files = database_file(installed.store_url), installed.files
-    report = restore(backup, database)
+def _restore_sqlite(
+    backup: Path, source: str, installed: Installed, options: argparse.Namespace
+) -> tuple[RestoreReport, list[str]]:
+    """Return what was done, and the commands that undo it."""
+    database = database_file(installed.store_url)
+    with restoring(backup, database) as report:
+        backed_up = read_backed_up_files(backup)
+        written = (
+            restore_files(backed_up, installed.files, report.lineage)
+            if installed.files and backed_up is not None
+            else []
+        )
 
-    say(f"Restored {database} from {source}.")
-    if report.kept_as is not None:
-        say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
-    if files and files.sign_in in restore_files(read_backed_up_files(backup), files):
-        say("zkdash has the same URL as before. For another one, run zkdash setup NAME with the option --url.")
-    return report.access
+    kept = f" The replaced database is kept as {report.kept_as}." if report.kept_as else ""
+    say(f"Restored {database} from {source}.{kept}")
+    if backed_up is None:
+        say(
+            "This backup is only a database, without clusters, receivers or users, so no other file was changed. "
+            "If you have lost those files, put your copies back before you start zkdash."
+        )
+    return report, _list_undo_commands(report, written, options)
+
+
+def _list_undo_commands(
+    report: RestoreReport, written: Sequence[WrittenFile], options: argparse.Namespace
+) -> list[str]:
+    if report.kept_as is None and not any(file.kept_as for file in written):
+        return []
+
+    commands = [["cp", file.kept_as, file.path] if file.kept_as else ["rm", file.path] for file in written]
+    if report.kept_as and not report.is_replaced_damaged:
+        config_options = [word for file in options.config or () for word in ("-c", file)]
+        store_option = ["--store", options.store] if options.store else []
+        commands.append(["zkdash", "restore", report.kept_as, *options.clusters, *config_options, *store_option])
+    return [shlex.join(map(str, command)) for command in commands]
 
 
 def _fill_postgresql(backup: Path, source: str, store: Store, installed: Installed) -> RestoredAccess:
@@ -102,7 +147,7 @@ def _fill_postgresql(backup: Path, source: str, store: Store, installed: Install
 
     check_backup(backup, may_be_newer=False)
     saved_file = installed.files.saved if installed.files else None
-    check_saved_sections_are_configured(read_backed_up_files(backup), saved_file, installed.document)
+    check_saved_sections_are_configured(read_backed_up_files(backup) or [], saved_file, installed.document)
     with TerminalProgress() as progress:
         report = asyncio.run(move_to_postgresql(backup, store, progress))
 
@@ -112,18 +157,6 @@ def _fill_postgresql(backup: Path, source: str, store: Store, installed: Install
     for column, value_count in sorted(report.adjusted.items()):
         say(f"  {count(value_count, 'value')} of {column}")
     return report.access
-
-
-async def _require_sign_in(store: Store) -> None:
-    """The backup may be from before `zkdash setup`. It must not be served without sign-in if that file is lost."""
-    await store.open()
-    try:
-        if await store.read(sign_in_setup.find_new_link_owner) is None:
-            await store.write(sign_in_setup.require_sign_in, new_link_owner="")
-    except StoreUnavailable as error:
-        raise StartError(f"the backup is restored, but zkdash can't write to {error}") from error
-    finally:
-        await store.close()
 
 
 def _set_tables_aside(store: Store) -> None:

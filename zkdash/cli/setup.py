@@ -10,6 +10,7 @@ import argparse
 import os
 import re
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from zkdash.access.audit import AuditEntry, add_entry
@@ -188,7 +189,8 @@ def _set_up(current: _Current, files: SetupFiles, options: argparse.Namespace) -
                 latest[spelling] = people.with_role(latest[spelling], "admin")
     sign_in_file.write_sections(files.sign_in, sections)
     takes_links = options.keep_links or current.is_private
-    owner, titles = write_store(current.store_url, lambda store: _note_setup(store, name, takes_links))
+    note = partial(_note_setup, admin=name, takes_links=takes_links, is_reset=bool(new_hash) and name in users)
+    owner, titles = write_store(current.store_url, note)
     if current.web.save_in_browser == "auto" and not os.path.lexists(files.saved):
         saved.write_text(files.saved, saved.format_file([]))
 
@@ -265,7 +267,9 @@ def _ask_for_password(name: str, *, is_new: bool) -> str:
     return read_password_hash(may_be_empty=not is_new)
 
 
-async def _note_setup(connection: Connection, admin: str, takes_links: bool) -> tuple[str, list[str]]:
+async def _note_setup(
+    connection: Connection, *, admin: str, takes_links: bool, is_reset: bool
+) -> tuple[str, list[str]]:
     """Return who gets the links that were made without sign-in, or "", and their titles."""
     earlier_owner = await sign_in_setup.find_new_link_owner(connection)
     links = await sign_in_setup.find_anonymous_links(connection, now_ms())
@@ -274,6 +278,8 @@ async def _note_setup(connection: Connection, admin: str, takes_links: bool) -> 
 
     await sign_in_setup.require_sign_in(connection, owner)
     await add_entry(connection, AuditEntry("setup", admin))
+    if is_reset:
+        await add_entry(connection, AuditEntry("password-reset", admin, details={"with": "zkdash setup"}))
     return owner, [link["title"] for link in links]
 
 

@@ -558,11 +558,14 @@ def is_valid_name(text: str) -> bool:
 
 def write_users(path: Path, users: Iterable[User]) -> None:
     """Write all users to the users file. Its comments and empty lines stay. Raises OSError."""
-    old_lines = file_text(path).splitlines() if path.exists() else []
+    write_file(path, format_users(users, file_text(path) if path.exists() else ""))
+
+
+def format_users(users: Iterable[User], old_text: str) -> str:
     unwritten = {user.name: user for user in users}
 
     lines = []
-    for line in old_lines:
+    for line in old_text.splitlines():
         name = _strip_quotes(line.partition(":")[0])
         if not is_valid_name(name):  # a comment or an empty line
             lines.append(line)
@@ -572,7 +575,7 @@ def write_users(path: Path, users: Iterable[User]) -> None:
     if not lines:  # a running zkdash would take an empty file for a half-written one
         lines.append("# Add users with: zkdash user add NAME")
 
-    write_file(path, "".join(f"{line}\n" for line in lines))
+    return "".join(f"{line}\n" for line in lines)
 
 
 def _format_user(user: User) -> str:

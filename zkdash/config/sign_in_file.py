@@ -134,7 +134,10 @@ def _describe_damage(path: Path) -> Iterator[str]:
     except ValueError as error:
         yield f"{error}. zkdash doesn't run without its sign-in"
         return
+    yield from _describe_damaged_text(text)
 
+
+def _describe_damaged_text(text: str) -> Iterator[str]:
     sections, errors = parse_sections(text)
     written_format = _FORMAT_LINE.match(text)
     if written_format and int(written_format[1]) > FORMAT:
@@ -186,14 +189,24 @@ def read_sections(path: Path) -> Sections:
         return {}
     if problems := tuple(_find_problems(path)):
         raise ConfigError(problems, {})
-    return parse_sections(file_text(path).replace("$", "$$"))[0]
+    return parse_valid_sections(file_text(path))
+
+
+def parse_valid_sections(text: str) -> Sections:
+    """Return the options as they are written; none if the text is damaged."""
+    return {} if any(_describe_damaged_text(text)) else parse_sections(text.replace("$", "$$"))[0]
 
 
 def write_sections(path: Path, sections: Sections) -> None:
-    """[access] comes last, so that a file that was cut off is never valid. Raises OSError."""
+    """Raises OSError."""
+    write_file(path, format_sections(sections))
+
+
+def format_sections(sections: Sections) -> str:
+    """[access] comes last, so that a file that was cut off is never valid."""
     names = sorted(sections, key=lambda section: section == "access")
     text = "\n".join(format_section(section, sections[section]) for section in names)
-    write_file(path, f"{_HEADER}\n{text.replace('$$', '$')}")  # as in `read_sections`, variables stay variables
+    return f"{_HEADER}\n{text.replace('$$', '$')}"  # as in `read_sections`, variables stay variables
 
 
 def explain_why_unavailable(

@@ -7,11 +7,12 @@ import os
 import shutil
 import sqlite3
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import astuple, dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import BinaryIO
 
 from sqlalchemy import StaticPool, create_engine
 from sqlalchemy.exc import DBAPIError
@@ -19,8 +20,11 @@ from sqlalchemy.exc import DBAPIError
 from zkdash.common import StartError
 from zkdash.common.files import copy_owner_and_mode
 from zkdash.common.progress import Progress
+from zkdash.common.scratch import remove_abandoned_folders, scratch_folder
+from zkdash.common.words import format_size
 from zkdash.store import async_url
 from zkdash.store.errors import explain_error
+from zkdash.store.lineage import Lineage, read_lineage, requires_sign_in
 from zkdash.store.lock import DatabaseInUse, lock_database
 from zkdash.store.postgresql_restore import TABLES_OF_EVERY_RELEASE
 from zkdash.store.revocations import RestoredAccess, SqliteTables, keep_revocations
@@ -30,16 +34,20 @@ _ONLY_SQLITE_MESSAGE = "zkdash only backs up SQLite. For PostgreSQL, use pg_dump
 _BUSY_TIMEOUT_S = 5.0
 _PAGES_PER_SYNC = 1000
 """While the system writes a whole copy to the disk at once, zkdash's own commits wait for seconds."""
+_RESERVE_BYTES = 64 << 20
+"""What a copy leaves free beside a database in use, whose -wal file grows while the copy is made."""
 _SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 """The suffixes of the files that SQLite keeps beside a database."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreReport:
-    """What a restore has done. `kept_as` is the file with the replaced database; None if there was none."""
+    """What a restore does. `kept_as` is the file for the replaced database; None if there is none."""
 
-    kept_as: Path | None
     access: RestoredAccess
+    lineage: Lineage = field(default_factory=Lineage)
+    kept_as: Path | None = None
+    is_replaced_damaged: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,21 +69,60 @@ def database_file(url: str) -> Path:
 
 def back_up(database: Path, target: Path, files: Iterable[BackedUpFile] = ()) -> None:
     """Write a consistent copy, also while zkdash runs. `target` is replaced when it's complete. Raises StartError."""
-    if not database.is_file():
-        raise StartError(f"there is no database yet: {database}")
-
     try:
+        _check_database(database)
         _check_target(target, database)
-        with tempfile.TemporaryDirectory(dir=target.resolve().parent, prefix=f".{target.name}.") as folder:
-            copy = Path(folder, "copy")
-            copy.touch(mode=0o600)
-            _copy_database(database, copy)
-            if not _is_backup(copy):
-                raise StartError(f"{database} is not a zkdash database: check [store] url")
-            _add_files(copy, files)
+        with _making_backup(database, files, [target.resolve().parent]) as copy:
             copy.replace(target.resolve())
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't back up {database} to {target}: {error}") from error
+
+
+def open_unnamed_backup(database: Path, files: Iterable[BackedUpFile]) -> BinaryIO:
+    """Return a backup that has no name while a slow reader takes it. Raises StartError."""
+    try:
+        _check_database(database)
+        with _making_backup(database, files, [database.parent, Path(tempfile.gettempdir())]) as copy:
+            return copy.open("rb")
+    except (OSError, sqlite3.Error) as error:
+        raise StartError(f"can't back up {database}: {error}") from error
+
+
+def _check_database(database: Path) -> None:
+    try:
+        database.stat()  # unlike `exists`, this reports a directory that can't be entered
+    except FileNotFoundError:
+        raise StartError(f"there is no database yet: {database}") from None
+
+
+@contextmanager
+def _making_backup(database: Path, files: Iterable[BackedUpFile], folders: Sequence[Path]) -> Iterator[Path]:
+    with scratch_folder(_choose_folder(folders, database, in_use=database)) as folder:
+        copy = folder / "copy"
+        copy.touch(mode=0o600)
+        _copy_database(database, copy)
+        if not _is_backup(copy):
+            raise StartError(f"{database} is not a zkdash database: check [store] url")
+        _add_files(copy, files)
+        yield copy
+
+
+def _choose_folder(folders: Sequence[Path], source: Path, in_use: Path | None = None) -> Path:
+    """Return the first with room for a copy, which never fills the volume of a database `in_use`. Raises StartError."""
+    size = sum(file.stat().st_size for file in (source, Path(f"{source}-wal")) if file.exists())
+    for folder in folders:
+        remove_abandoned_folders(folder)
+
+    shortages = []
+    for folder in folders:
+        is_shared = in_use is not None and folder.stat().st_dev == in_use.stat().st_dev
+        needed = size + min(size, _RESERVE_BYTES) if is_shared else size
+        free = shutil.disk_usage(folder).free
+        if needed <= free:
+            return folder
+        shortages.append(f"{folder} has {format_size(free)} free, and needs {format_size(needed)}")
+    advice = "Free some space, or name another directory in $TMPDIR" if len(folders) > 1 else "Free some space"
+    raise StartError(f"not enough space for a copy of the database: {'; '.join(shortages)}. {advice}")
 
 
 def _add_files(backup: Path, files: Iterable[BackedUpFile]) -> None:
@@ -85,12 +132,17 @@ def _add_files(backup: Path, files: Iterable[BackedUpFile]) -> None:
         connection.executemany("INSERT INTO backup_files VALUES (?, ?, ?)", map(astuple, files))
 
 
-def read_backed_up_files(backup: Path) -> list[BackedUpFile]:
-    """Return the files in a backup that has passed `check_backup`."""
+def read_backed_up_files(backup: Path) -> list[BackedUpFile] | None:
+    """Return the files in a backup that has passed `check_backup`; None if it's a bare database, which says nothing."""
     with closing(_connect(backup, _choose_open_mode(backup))) as connection:
         if "backup_files" not in _list_tables(connection):
-            return []
+            return None
         return [BackedUpFile(*row) for row in connection.execute("SELECT name, modified_ns, content FROM backup_files")]
+
+
+def backup_requires_sign_in(backup: Path) -> bool:
+    with closing(_connect(backup, _choose_open_mode(backup))) as connection:
+        return requires_sign_in(SqliteTables(connection))
 
 
 def _check_target(target: Path, database: Path) -> None:
@@ -113,10 +165,12 @@ def _check_target(target: Path, database: Path) -> None:
         raise StartError(f"{target} is a database that is in use, or wasn't closed: choose another file")
 
 
-def restore(backup: Path, database: Path) -> RestoreReport:
+@contextmanager
+def restoring(backup: Path, database: Path) -> Iterator[RestoreReport]:
     """Replace the database's content, but not its owner and mode, and keep what it has revoked.
 
-    The replaced database stays under another name. Raises StartError, also if zkdash runs.
+    That happens after the block, so the replaced database still knows everything if the restore has to be repeated.
+    It stays under another name. Raises StartError, also if zkdash runs.
     """
     if backup.resolve() == database:
         raise StartError(f"{backup} is the database itself: choose a backup file")
@@ -124,18 +178,17 @@ def restore(backup: Path, database: Path) -> RestoreReport:
 
     try:
         database.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with (
-            lock_database(database),
-            tempfile.TemporaryDirectory(dir=database.parent, prefix=f".{database.name}.") as folder,
-        ):
-            return _restore_via_temporary_file(Path(folder, "new"), backup, database)
+        with lock_database(database), scratch_folder(_choose_folder([database.parent], backup)) as folder:
+            report = _prepare_database(folder / "new", backup, database)
+            yield report
+            _replace_database_file(database, new_file=folder / "new", kept_as=report.kept_as)
     except DatabaseInUse:
         raise StartError(f"{database} is in use: stop zkdash, and restore the backup again") from None
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't restore {database}: {error}") from error
 
 
-def _restore_via_temporary_file(new_file: Path, backup: Path, database: Path) -> RestoreReport:
+def _prepare_database(new_file: Path, backup: Path, database: Path) -> RestoreReport:
     """Prepare the new database in another file, so that nothing is lost if this fails half-way."""
     is_readable = _check_replaceable(database)
     new_file.touch(mode=0o600)
@@ -145,16 +198,16 @@ def _restore_via_temporary_file(new_file: Path, backup: Path, database: Path) ->
         if is_readable:
             with closing(_connect(database, "ro")) as replaced:
                 access = keep_revocations(SqliteTables(restored), SqliteTables(replaced))
+                lineage = read_lineage(SqliteTables(restored), SqliteTables(replaced))
         else:
-            access = keep_revocations(SqliteTables(restored), None)
+            access, lineage = keep_revocations(SqliteTables(restored), None), Lineage()
         restored.execute("PRAGMA secure_delete = ON")  # others may be able to read the database
         restored.execute("DROP TABLE IF EXISTS backup_files")
 
     kept_as = None
     if database.exists():
         kept_as = find_unused_name(database, "replaced" if is_readable else "damaged")
-    _replace_database_file(database, new_file=new_file, kept_as=kept_as)
-    return RestoreReport(kept_as, access)
+    return RestoreReport(access, lineage, kept_as, is_replaced_damaged=not is_readable)
 
 
 def _check_replaceable(database: Path) -> bool:
@@ -182,7 +235,7 @@ def find_unused_name(database: Path, suffix: str) -> Path:
     """Return NAME.SUFFIX, or NAME.SUFFIX-2 and so on, so that a second restore keeps what the first has kept."""
     file = database.with_name(f"{database.name}.{suffix}")
     numbers = itertools.count(2)
-    while file.exists():
+    while os.path.lexists(file):
         file = database.with_name(f"{database.name}.{suffix}-{next(numbers)}")
     return file
 

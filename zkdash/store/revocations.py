@@ -123,6 +123,14 @@ def keep_revocations(restored: Tables, replaced: Tables | None) -> RestoredAcces
     return copier.access
 
 
+def is_same_installation(restored: Tables, replaced: Tables) -> bool | None:
+    """Return whether both databases are copies of one; None if one is damaged, or too old to have an identity."""
+    try:
+        return restored.read("feed_identity", "namespace") == replaced.read("feed_identity", "namespace")
+    except _UNREADABLE:
+        return None
+
+
 class _RevocationCopier:
     """Compares the credentials of both databases, table by table, so that a damaged table costs only itself."""
 
@@ -237,12 +245,13 @@ class _RevocationCopier:
     def _find_end_of_common_history(self) -> int:
         """Return the time (UTC ms) up to which the replaced database has seen everything that the backup has."""
         replaced_runs = self._read_replaced("runs", "id, started_at, alive_at")
-        if replaced_runs is None:
+        if self._replaced is None or replaced_runs is None:
             return ALWAYS  # it's damaged, and revoking too much is the harmless mistake
 
         replaced_by_id = {run["id"]: run for run in replaced_runs}
         common_until = NEVER
-        has_diverged = any(map(self._has_lower_id, _TABLES_WITH_INCREASING_IDS))
+        is_another = is_same_installation(self._restored, self._replaced) is False
+        has_diverged = is_another or any(map(self._has_lower_id, _TABLES_WITH_INCREASING_IDS))
         for run in self._restored.read("runs", clauses="ORDER BY id"):
             replaced_row = replaced_by_id.get(run["id"])
             if replaced_row is None:

@@ -191,9 +191,9 @@ async def test_incomplete_users_file_revokes_no_token(
     secret, link = await made(site), await shared(site)
     path = tmp_path / "users"
     whole = path.read_text()
-    for half in ("", "ada:$argon2id$v=1"):
-        # A broken file revokes nothing even if it's old. An empty one may still be being written.
-        monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0 if half else 3_600_000)
+    monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
+    monkeypatch.setattr(passwords, "MAX_UNFINISHED_S", 0)
+    for half in ("", "\n", "ada:$argon2id$v=1"):
         path.write_text(half)
         await site.platform.access.reload_and_clean_up()
         path.write_text(whole)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import sqlite3
 import stat
+import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -18,8 +20,10 @@ from tests.support.builders.backups import add_run, file_of
 from tests.support.services.stores import sqlite_store
 from zkdash.cli import program
 from zkdash.cli.program import main
+from zkdash.common import StartError
+from zkdash.common.scratch import scratch_folder
 from zkdash.store import Store
-from zkdash.store.backup import back_up
+from zkdash.store.backup import back_up, open_unnamed_backup
 
 
 @pytest.fixture
@@ -68,7 +72,7 @@ def test_backup_ends_although_zkdash_writes_after_each_step(url: str, tmp_path: 
     with closing(sqlite3.connect(database)) as running:
         running.execute("PRAGMA journal_mode = WAL")
         monkeypatch.setattr("zkdash.store.backup._PAGES_PER_SYNC", 10)
-        monkeypatch.setattr("zkdash.store.backup.os", SimpleNamespace(fsync=write_meanwhile))
+        monkeypatch.setattr("zkdash.store.backup.os", SimpleNamespace(fsync=write_meanwhile, path=os.path))
         back_up(database, backup)
 
     assert len(steps) > 1
@@ -259,3 +263,76 @@ async def test_backup_works_if_its_priority_is_fixed(url, tmp_path, monkeypatch)
     monkeypatch.setattr(os, "nice", mock.Mock(side_effect=PermissionError))
 
     assert main(["backup", str(tmp_path / "copy"), "--store", url]) == 0
+
+
+# Space, and copies that are left behind
+
+
+def pretend_free_space(monkeypatch, free_by_folder):
+    monkeypatch.setattr("shutil.disk_usage", lambda folder: SimpleNamespace(free=free_by_folder[folder]))
+
+
+@pytest.mark.parametrize(("free", "place"), [(3, "state"), (1.5, "tmp")])
+def test_backup_to_standard_output_leaves_room_for_the_running_zkdash(tmp_path, monkeypatch, free, place):
+    state, temporary = tmp_path / "state", tmp_path / "tmp"
+    for folder in (state, temporary):
+        folder.mkdir()
+    database = file_of(sqlite_store(state))
+    monkeypatch.setattr("tempfile.tempdir", str(temporary))
+    pretend_free_space(monkeypatch, {state: free * database.stat().st_size, temporary: 1 << 40})
+
+    with open_unnamed_backup(database, []) as copy:
+        assert (Path(copy.name).is_relative_to(tmp_path / place), Path(copy.name).exists()) == (True, False)
+        assert copy.read(6) == b"SQLite"
+
+
+@pytest.mark.parametrize("command", ["backup", "restore"])
+def test_too_little_space_is_one_line_and_changes_nothing(url, tmp_path, monkeypatch, capsys, command):
+    assert main(["backup", str(tmp_path / "copy"), "--store", url]) == 0
+    add_run(file_of(url), 1)
+    capsys.readouterr()
+    pretend_free_space(monkeypatch, {tmp_path: 1024})
+
+    assert main([command, str(tmp_path / "copy"), "--store", url]) == 1
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert f"{tmp_path} has 1 KiB free, and needs" in line
+    assert (runs(file_of(url)), runs(tmp_path / "copy")) == ([1], [])
+
+
+def test_full_disk_at_standard_output_is_one_line_and_leaves_no_part(url, tmp_path, monkeypatch, capsys):
+    def fill_disk(source, target):
+        target.write(source.read(100_000))
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with (tmp_path / "copy").open("w") as output, monkeypatch.context() as patched:
+        patched.setattr("sys.stdout", output)
+        patched.setattr("shutil.copyfileobj", fill_disk)
+        assert main(["backup", "-", "--store", url]) == 1
+
+    assert capsys.readouterr().err == "zkdash: can't write the backup to standard output: No space left on device\n"
+    assert (tmp_path / "copy").read_bytes() == b""
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("command", ["backup", "restore"])
+@pytest.mark.parametrize("stop", ["SIGTERM", "SIGKILL"])
+def test_stopped_command_leaves_no_copy_and_spares_that_of_a_running_one(url, tmp_path, command, stop):
+    arguments = [command, str(tmp_path / "copy"), "--store", url]
+    script = (
+        "import os, signal, sys; from zkdash.cli.program import main; "
+        f"os.fsync = lambda _: signal.raise_signal(signal.{stop}); sys.exit(main(sys.argv[1:]))"
+    )
+    assert main(["backup", *arguments[1:]]) == 0
+
+    with scratch_folder(tmp_path) as in_use:
+        assert subprocess.call([sys.executable, "-c", script, *arguments]) != 0
+        assert len(list(tmp_path.glob(".*"))) == (2 if stop == "SIGKILL" else 1)
+        assert main(arguments) == 0
+        assert list(tmp_path.glob(".*")) == [in_use]
+
+
+def test_directory_that_cannot_be_entered_is_not_called_empty(url, tmp_path, monkeypatch):
+    monkeypatch.setattr(Path, "stat", mock.Mock(side_effect=PermissionError(errno.EACCES, "Permission denied")))
+    with pytest.raises(StartError, match="Permission denied"):
+        back_up(file_of(url), tmp_path / "copy")

@@ -20,7 +20,7 @@ import pytest
 
 from tests.release.record import RELEASES
 from tests.release.rows import ROWS
-from tests.support.builders.backups import add_run, file_of
+from tests.support.builders.backups import add_run, configure_sign_in, file_of
 from tests.support.services.stores import make_tables, sqlite_store
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
@@ -51,8 +51,8 @@ class Target:
     def sql(self, statement):
         return self._postgresql.psql(statement, self.name)
 
-    def restore(self, argument):
-        return main(["restore", str(argument), "--store", self.url])
+    def restore(self, argument, *options):
+        return main(["restore", str(argument), "--store", self.url, *options])
 
     def count_tables(self):
         return int(self.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"))
@@ -122,9 +122,10 @@ def test_every_table_arrives_as_an_upgrade_would_leave_it(release, target, tmp_p
             for row in ROWS[table.name]:
                 insert(upgraded, table, **row)
         shutil.copy(upgraded, backup)
+    sign_in = configure_sign_in(tmp_path)
     before = backup.read_bytes(), sorted(tmp_path.iterdir())
 
-    assert target.restore(backup) == 0
+    assert target.restore(backup, *sign_in) == 0
 
     assert (backup.read_bytes(), sorted(tmp_path.iterdir())) == before
     assert "can't store" not in capsys.readouterr().out
@@ -239,6 +240,7 @@ def test_backup_that_cannot_be_moved_completely_changes_nothing(damage, message,
 def test_move_waits_until_the_configuration_has_what_was_saved(target, backup, tmp_path, capsys):
     sections = (
         "[zookeeper:prod]\nservers = zk1:2181\nauth = a:s3cret\n[alert:hook]\nurl = https://hooks.example.com/s3cret\n"
+        "[alerts]\nheartbeat_url = https://monitor.example.com/s3cret\n"
     )
     backup.with_suffix(".saved.ini").write_text(sections)
     conf, moved = tmp_path / "own.conf", tmp_path / "moved"
@@ -251,6 +253,10 @@ def test_move_waits_until_the_configuration_has_what_was_saved(target, backup, t
     assert "[alert:hook]\nurl = URL" in printed
     assert "s3cret" not in printed
     assert "[zookeeper:prod]" not in printed
+
+    conf.write_text(sections.partition("heartbeat_url")[0] + "flap_changes = 8\n")
+    assert (main(restore), target.count_tables()) == (1, 0)
+    assert "[alerts]\nheartbeat_url = URL" in capsys.readouterr().out
 
     conf.write_text(sections)
     assert main(restore) == 0
@@ -310,7 +316,7 @@ def test_killed_move_leaves_nothing_and_can_be_repeated(step, is_set_aside, targ
     assert subprocess.run(command, check=False).returncode == -signal.SIGKILL
 
     assert target.count_tables() == 0
-    assert target.restore(backup) == 0
+    assert target.restore(backup, *configure_sign_in(tmp_path)) == 0
 
 
 def test_lost_connection_is_explained(target, backup):

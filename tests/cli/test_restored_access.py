@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import lzma
+import re
 import shutil
 import sqlite3
 from contextlib import closing
@@ -13,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.builders.backups import add_run, file_of
+from tests.support.builders.backups import add_run, configure_sign_in, file_of
 from tests.support.services.stores import sqlite_store
 from zkdash.cli.program import main
 
@@ -73,7 +74,7 @@ def back_up(database: Path, name: str = "backup") -> Path:
 
 
 def restore(backup: Path, database: Path) -> None:
-    assert main(["restore", str(backup), "--store", f"sqlite:///{database}"]) == 0
+    assert main(["restore", str(backup), "--store", f"sqlite:///{database}", *configure_sign_in(database.parent)]) == 0
 
 
 @pytest.mark.gate
@@ -140,6 +141,18 @@ def test_what_works_again_is_listed_if_the_replaced_database_cannot_tell(
     assert '\n  token "deploy" of ada\n  session of ada\n  share link "deploy" of ada\n' in listed
 
 
+def test_another_installation_revokes_nothing_although_it_is_older_and_busier(database):
+    add_credentials(database, "deploy")
+    backup = back_up(database)
+    revoke(database, "deploy")
+    add_run(database, 20)
+    for statement in ("DELETE FROM runs WHERE id = 1", "DELETE FROM shares", "UPDATE feed_identity SET namespace = ''"):
+        execute(database, statement)
+
+    restore(backup, database)
+    assert find_valid(database) == ["deploy"] * 3
+
+
 def test_replaced_url_stays_dead_and_former_owner_gets_no_groups_of_the_new_one(database: Path) -> None:
     add_credentials(database, "leaked")
     backup = back_up(database)
@@ -198,6 +211,7 @@ def test_backup_of_a_release_is_restored_with_later_revocations(released: Path, 
 # Silences and maintenance
 
 STAY_ENDED = "stay that way:\n"
+AFTER_LIST = "To undo this restore"
 MUTE_AGAIN = "Check them on /alerts/silences:\n"
 
 
@@ -239,7 +253,7 @@ def test_ended_maintenance_stays_ended_and_others_still_apply(database, ends_at,
         restore(backup, database)
         assert find_muting(database, FUTURE - 1) == ["needed"]
         assert ("done" in find_muting(database, FUTURE - 2)) is mutes_before
-        assert capsys.readouterr().out.endswith(f'{STAY_ENDED}  maintenance "done"\nStart zkdash now.\n')
+        assert f'{STAY_ENDED}  maintenance "done"\n{AFTER_LIST}' in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -308,7 +322,7 @@ def test_silences_are_listed_if_the_replaced_database_cannot_tell(database, repl
 
     restore(backup, target)
     assert find_muting(target, 50) == ["unknown"]
-    assert capsys.readouterr().out.endswith(f'{MUTE_AGAIN}  maintenance "unknown"\nStart zkdash now.\n')
+    assert re.search(f'{MUTE_AGAIN}  maintenance "unknown"\n[^ ]', capsys.readouterr().out)
 
 
 @pytest.mark.gate
@@ -325,4 +339,4 @@ def test_silence_in_the_backup_of_a_release_stays_shortened(released, tmp_path, 
     for _ in range(2):
         restore(backup, database)
         assert execute(database, "SELECT ends_at, ended_at FROM silences WHERE id = 2") == [(FUTURE - 1, None)]
-        assert f'{STAY_ENDED}  silence "new kernels"\nStart' in capsys.readouterr().out
+        assert f'{STAY_ENDED}  silence "new kernels"\n{AFTER_LIST}' in capsys.readouterr().out

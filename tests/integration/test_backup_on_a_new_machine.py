@@ -1,63 +1,64 @@
-"""What was set up without an editor watches, notifies and signs people in after a restore into an empty home."""
+"""What was set up without an editor watches, notifies and lets people and scripts in after a restore."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
-from urllib.parse import urlencode
 
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S
 from tests.support.fakes.webhook import HookSink
-from tests.support.network.http import OUR_FORM, request
-from tests.support.network.https_client import HttpsClient
-from zkdash.demo import free_port, python_environment
-
-pytestmark = pytest.mark.gate
-
-PASSWORD = "correct horse"
+from tests.support.processes.team import PASSWORD, running_team
+from tests.support.website.team_views import team_form
+from zkdash.demo import python_environment
 
 
-def test_restored_zkdash_sends_a_real_loss_to_the_hook(zkdash, own_server, tmp_path):
-    port = free_port()
-    url = f"https://127.0.0.1:{port}"
-
-    def environment(home):
-        return {"HOME": str(tmp_path / home), "XDG_STATE_HOME": "", "STATE_DIRECTORY": ""}
-
-    def start(home):
-        dash = zkdash("--listen", f"127.0.0.1:{port}", environment=environment(home))
-        dash.config_file.unlink()
-        return dash.start()
-
-    def run(home, *arguments, **streams):
-        command = [sys.executable, "-m", "zkdash", *arguments]
-        subprocess.run(command, env=python_environment(**environment(home)), check=True, **streams)
+@pytest.mark.parametrize(
+    "accident",
+    [
+        pytest.param("new machine after setup", marks=pytest.mark.gate),
+        pytest.param("new machine", marks=pytest.mark.long),
+        pytest.param("damaged files", marks=pytest.mark.long),
+    ],
+)
+def test_restored_zkdash_sends_a_real_loss_to_the_hook(own_server, tmp_path, accident):
+    def run(*arguments, **streams):
+        command = [sys.executable, "-m", "zkdash", *arguments, "-c", str(team.dash.config_file)]
+        subprocess.run(command, env=python_environment(), check=True, **streams)
 
     def save(path, **fields):
-        body = urlencode(fields).encode()
-        assert request(port, "POST", path, headers=OUR_FORM, body=body).status == 303
+        assert team.ada.post(path, fields).status == 303
 
     backup = tmp_path / "backup"
-    with HookSink().serving() as hook:
-        old = start("old")
+    with HookSink().serving() as hook, running_team(tmp_path, "# nothing\n") as team:
         save("/add-cluster", do="save", name="prod", servers=own_server.address, admin="off")
         save("/alerts/receivers/new", action="save", name="hook", url=hook.url)
-        old.wait_state("prod", "CONNECTED")
-        run("old", "setup", "ada", "--url", url, input=f"{PASSWORD}\n".encode())
+        bob = team.invite("bob", "operator")
+        script = team.create_token(bob, "viewer")
+        view = re.search(r"/s/[\w-]{20,}", bob.post("/shares", team_form("prod")).text)[0] + "/clusters/prod"
         with backup.open("wb") as file:
-            run("old", "backup", "-", stdout=file)
-        old.sigterm()
+            run("backup", "-", stdout=file)
+        team.dash.sigterm()
         assert backup.stat().st_mode & 0o077 == 0
 
-        run("new", "restore", "-", input=backup.read_bytes())
-        new = start("new")
-        ada = HttpsClient(url, tmp_path / "old/.local/state/zkdash/zkdash.setup.crt")
-        assert ada.get("/api/v1/clusters").status == 401
-        assert ada.post("/sign-in", {"user": "ada", "password": PASSWORD, "next": ""}).status == 303
-        assert ada.get("/audit").status == 200
+        stem = team.users_file.stem
+        for file in tmp_path.glob(f"{stem}.*"):
+            if accident == "damaged files" and file.suffix in (".ini", ".users") and file != team.dash.config_file:
+                file.write_text("")
+            elif accident != "damaged files" and file != team.dash.config_file:
+                file.unlink()
+        if accident == "new machine after setup":
+            run("setup", "ada", "--url", team.url, input=f"not {PASSWORD}\n".encode())
+            team.saved_file.write_text("[zookeeper:trial]\nservers = trial.invalid:2181\n")
+        run("restore", "-", input=backup.read_bytes())
 
-        new.wait_for(lambda: ada.get("/api/v1/clusters/prod").json()["state"] == "CONNECTED", 0, "the session")
+        team.dash.start()
+        assert team.visitor().get("/api/v1/clusters").status == 401
+        assert [team.sign_in(name).get("/audit").status for name in ("ada", "bob")] == [200, 403]
+        team.dash.wait_for(lambda: script.get("/api/v1/clusters/prod").json()["state"] == "CONNECTED", 0, "a session")
         own_server.kill()
-        new.wait_for(lambda: "cluster.lost" in hook.types("prod"), 3 * SESSION_TIMEOUT_S, "LOST at the hook")
+        team.dash.wait_for(lambda: "cluster.lost" in hook.types("prod"), 3 * SESSION_TIMEOUT_S, "LOST at the hook")
+        assert [script.get(path).status for path in ("/api/v1/clusters/prod", "/api/v1/clusters/trial")] == [200, 404]
+        assert team.visitor().get(view).status == 200

@@ -189,7 +189,7 @@ class Users:
         An empty file never settles. It's an accident, and a restore must give the users back with their tokens.
         """
         state = self._file_state
-        if self.trouble or not self._text or state is None or state != _read_file_state(self._path):
+        if self.trouble or not self._text.strip() or state is None or state != _read_file_state(self._path):
             return None
         changed_at = state.ctime_ns // 1_000_000
         return changed_at if now_ms() - changed_at >= MIN_UNCHANGED_MS else None

@@ -58,7 +58,7 @@ def run(options: argparse.Namespace) -> int:
         _set_tables_aside(store)
         return 0
 
-    with stopping_as_with_ctrl_c(), _open_backup(options.file) as backup:
+    with _open_backup(options.file) as backup:
         source = "standard input" if backup != options.file else str(backup)
         if store.is_sqlite:
             report, undo_commands = _restore_sqlite(backup, source, installed, options)
@@ -90,7 +90,7 @@ def _open_backup(file: Path) -> Iterator[Path]:
     if sys.stdin.isatty():
         raise StartError("redirect the backup into this command, as in zkdash restore - < FILE")
 
-    with ExitStack() as stack:
+    with stopping_as_with_ctrl_c(), ExitStack() as stack:
         try:
             copy = stack.enter_context(scratch_folder(Path(tempfile.gettempdir()))) / "standard-input"
             with copy.open("wb") as target:
@@ -110,7 +110,7 @@ def _restore_sqlite(
 ) -> tuple[RestoreReport, list[str]]:
     """Return what was done, and the commands that undo it."""
     database = database_file(installed.store_url)
-    with restoring(backup, database) as report:
+    with stopping_as_with_ctrl_c(), restoring(backup, database) as report:
         backed_up = read_backed_up_files(backup)
         written = (
             restore_files(backed_up, installed.files, report.lineage)

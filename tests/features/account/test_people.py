@@ -173,6 +173,27 @@ def test_own_grants_make_people_read_only_and_a_limited_admin_saves_nothing(team
         team.reload("")
 
 
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    ("name", "config", "keeps_password"),
+    [
+        ("rex", "[grant:no-secrets]\nusers = *\nrole = none\npaths = /secrets\n", False),
+        ("roy", "[web]\nsave_in_browser = no\n", True),
+    ],
+)
+def test_removal_ends_the_password_whenever_zkdash_writes_the_users_file(team, name, config, keeps_password):
+    team.invite(name, "admin")
+    team.reload(config)
+    try:
+        assert ("can sign in again" in team.ada.get(f"/account/remove?user={name}").text) is keeps_password
+        assert team.ada.post("/account/remove", {"user": name}).status == 303
+        assert ("The password still works" if keeps_password else "Person removed.") in team.ada.get(USERS).text
+        signing_in = team.visitor().post("/sign-in", {"user": name, "password": PASSWORD})
+        assert signing_in.status == (303 if keeps_password else 403)
+    finally:
+        team.reload("")
+
+
 def test_command_says_the_role_and_is_audited(team, monkeypatch, capsys):
     def run(*arguments):
         assert main(["user", *arguments, "-c", str(team.dash.config_file)]) == 0

@@ -14,7 +14,7 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.features.account.pages import confirm_account, require_account
 from zkdash.features.account.user_list import list_members
-from zkdash.features.account.users_file import change_users, explain_why_read_only, take_turn
+from zkdash.features.account.users_file import change_users, explain_why_no_passwords, take_turn
 from zkdash.store import people
 from zkdash.store.rows import Row
 from zkdash.web.core import SHARE_LINKS, ZKDASH, forms
@@ -40,7 +40,7 @@ async def show_removal(request: web.Request) -> web.Response:
 
     views = [(view, await _get_visible_title(request, view)) for view in await _list_team_views(request, name)]
     config = request.app[ZKDASH].config
-    keeps_account = bool(explain_why_read_only(config))
+    keeps_account = bool(explain_why_no_passwords(config))
     return render(
         request,
         "account/remove.html",
@@ -79,11 +79,14 @@ async def remove_person(request: web.Request) -> web.Response:
     await confirm_account(request)
     name = _require_other_user(request, form["user"])
     has_taken_over = await asyncio.shield(_remove_in_turn(request, name, form["take_over"].split(",")))
-    return forms.redirect(url_for("/account/everybody"), "views-taken-over" if has_taken_over else "person-removed")
+    outcome = "views-taken-over" if has_taken_over else "person-removed"
+    if request.app[ZKDASH].access.users.get(name):
+        outcome = "password-remains"
+    return forms.redirect(url_for("/account/everybody"), outcome)
 
 
 async def _remove_in_turn(request: web.Request, name: str, view_ids: Sequence[str]) -> bool:
-    """Return whether the admin has taken over views."""
+    """Return whether the admin has taken over views. A removal escapes no denial, so it works with any grants."""
     dashboard, admin = request.app[ZKDASH], require_account(request).name
     access = dashboard.access
     async with take_turn(request):
@@ -94,7 +97,7 @@ async def _remove_in_turn(request: web.Request, name: str, view_ids: Sequence[st
             await access.end(sessions)
         await write_audit_entry(request, "person-remove", name, sessions=len(sessions), tokens=len(tokens))
         has_taken_over = await _take_over_views(request, name, view_ids)
-        if (user := access.users.get(name)) and not explain_why_read_only(dashboard.config):
+        if (user := access.users.get(name)) and not explain_why_no_passwords(dashboard.config):
             await change_users(request, lambda users: users.pop(user.name, None))
         revoked = await dashboard.store.write(people.remove_person, name, access.normalize, now_ms(), admin)
         await _announce_revoked_links(request, name, revoked)

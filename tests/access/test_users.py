@@ -57,7 +57,8 @@ def test_user_command_adds_and_removes_users(
     ("arguments", "password", "message"),
     [
         (["add", "ada"], "correct horse", "ada already exists; to change the password: zkdash user password ada"),
-        (["add", "a:b"], "correct horse", "printable characters, and no space, comma, colon, *, ?, [ or ]"),
+        (["add", "a:b"], "correct horse", "a username must have 1 to 100 letters, digits and . _ - + @"),
+        (["add", "!eve"], "correct horse", "a username must have 1 to 100 letters, digits and . _ - + @"),
         (["add", "eve"], "short", "a password must have 8 to 1024 characters"),
         (["add", "eve", "--groups", "a b"], "correct horse", "a b isn't a valid group name"),
         (["add", "ADA"], "correct horse", "ada already exists"),
@@ -75,6 +76,19 @@ def test_user_command_rejects_invalid_input(
     assert main(["user", *arguments, "--file", f"{path}"]) == 1
     assert message in capsys.readouterr().err
     assert [each.name for each in read_users(path)] == ["ada"]
+
+
+def test_stored_name_that_no_new_user_may_have_is_still_managed(tmp_path: Path, typed: Callable[[str], None]) -> None:
+    path = tmp_path / "users"
+    write_users(path, [user("o'neil")])
+    typed("another horse\n")
+    for action in (["password"], ["groups", "--groups", "ops"]):
+        assert main(["user", *action, "o'neil", "--file", f"{path}"]) == 0
+    (changed,) = read_users(path)
+    assert (changed.groups, HASHER.verify(changed.hash, "another horse")) == (("ops",), True)
+
+    assert main(["user", "remove", "o'neil", "--file", f"{path}"]) == 0
+    assert read_users(path) == ()
 
 
 def test_user_command_requires_a_users_file(

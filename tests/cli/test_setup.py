@@ -149,7 +149,7 @@ def test_own_grants_are_not_widened(machine):
     ("conf", "arguments", "code", "message"),
     [
         ("", [], 2, "name the first admin"),
-        ("", ["!ada"], 2, "write a username"),
+        ("", ["!ada"], 2, "a username must have"),
         ("", ["ada", "--url", "http://zk.example.com"], 2, "write https://"),
         ("", ["ada", "--url", "https://zk.example.com/path"], 2, "write https://"),
         ("", ["ada", "--url", "https://$HOME"], 2, "write https://"),
@@ -540,6 +540,24 @@ def test_role_ends_with_its_user_and_outlasts_other_changes(machine):
     assert list_roles(machine.load()) == {"viewer": {"ada", "bob"}, "operator": {"bob"}}
     (warning,) = machine.load().warnings
     assert "nobody is an admin: run zkdash user role NAME admin" in warning
+
+
+def test_command_only_says_the_role_that_the_grants_give(machine):
+    machine.set_up()
+    assert "eve is a viewer" in machine.run("user", "add", "eve")
+
+    machine.sign_in.write_text(machine.sign_in.read_text().replace("role = viewer", "role = operator"))
+    for output in (machine.run("user", "add", "bob"), machine.run("user", "role", "bob", "viewer")):
+        assert ("is a viewer" in output, "your own grants may give another role" in output) == (False, True)
+
+
+def test_last_admin_is_whom_the_grants_make_one(machine):
+    machine.set_up()
+    machine.run("user", "add", "bob")
+    machine.conf.write_text("[grant:boss]\nusers = bob\nrole = admin\n")
+
+    assert "last admin" not in machine.run("user", "role", "ada", "viewer")
+    assert "last admin" in machine.run("user", "remove", "bob")
 
 
 @pytest.mark.gate

@@ -49,6 +49,13 @@ class TooManySignIns(Exception):
     """Too many passwords are waiting to be checked, or zkdash is stopping."""
 
 
+def find_problem_of_password(password: str) -> str:
+    """Return why nobody can choose this password; "" if they can."""
+    if MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
+        return ""
+    return f"a password must have {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters"
+
+
 def hash_password(password: str) -> str:
     """Return the hash of a password."""
     return HASHER.hash(password)

@@ -25,7 +25,7 @@ from zkdash.cli.program import (
     say,
 )
 from zkdash.cli.store_writes import write_store
-from zkdash.cli.user import find_names_ignoring_case, read_password_hash
+from zkdash.cli.user import read_password_hash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
 from zkdash.common.files import acting_as_owner_of
@@ -80,8 +80,8 @@ def parser() -> Parser:
 
 
 def _parse_name(text: str) -> str:
-    if not people.PLAIN_NAME.fullmatch(text):
-        raise argparse.ArgumentTypeError("write a username of at most 100 letters, digits and . _ - + @, such as ada")
+    if problem := people.find_problem_of_name(text):
+        raise argparse.ArgumentTypeError(problem)
     return text
 
 
@@ -248,7 +248,7 @@ def _find_name(users: dict[str, User], name: str, *, ignore_case: bool = True) -
     """Return how the users file spells a name; "" if it doesn't have it."""
     if name in users:
         return name
-    return next(iter(find_names_ignoring_case(users, name)), "") if ignore_case else ""
+    return next(iter(people.find_names_ignoring_case(users, name)), "") if ignore_case else ""
 
 
 def _explain_url(url: str, listen: str) -> None:

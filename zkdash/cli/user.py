@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import getpass
+import shlex
 import sys
 from contextlib import nullcontext
 from dataclasses import replace
@@ -13,8 +14,9 @@ from pathlib import Path
 from zkdash.cli.program import Parser, add_config_option, build_command_environment, get_config_files, say
 from zkdash.common import StartError
 from zkdash.common.files import acting_as_owner_of
-from zkdash.config import people, values
-from zkdash.config.access import GRANT_PREFIX, GROUP_BY_ROLE, User, is_valid_name, read_users_path
+from zkdash.config import people
+from zkdash.config.access import GROUP_BY_ROLE, AccessConfig, User, is_valid_name, read_access, read_users_path
+from zkdash.config.doubtful_lines import list_admins
 from zkdash.config.ini import Document
 from zkdash.config.sign_in_file import find_used_file, read_with_sign_in
 from zkdash.config.store import read_store
@@ -39,6 +41,7 @@ _ROLE_WORDS = {
     "operator": "is an operator.",
     "admin": "is an admin.",
 }
+_OWN_GRANTS = "zkdash: your own grants may give another role: the page Users lists them\n"
 _PASSWORD_RETRIES = 2
 
 
@@ -68,11 +71,12 @@ def run(options: argparse.Namespace) -> int:
 
     path, document = _find_users_file(options)
     sign_in_file = find_used_file(document.files) if document else None
+    access = read_access(document, clusters=(), possible_names=(), users=()) if document else AccessConfig()
     if document:
-        _check_grants(document, options, has_sign_in_file=sign_in_file is not None)
+        _check_grants(document, access, options, has_sign_in_file=sign_in_file is not None)
     try:
         with acting_as_owner_of(sign_in_file.parent) if sign_in_file else nullcontext():
-            _run_action(path, options, has_roles=document is not None and _has_only_grants_of_setup(document))
+            _run_action(path, options, access)
             if document and sign_in_file:
                 _audit(document, options)
     except OSError as error:
@@ -100,12 +104,9 @@ def _audit(document: Document, options: argparse.Namespace) -> None:
         sys.stderr.write(f"zkdash: the audit log lacks this change: {error.__cause__ or error}\n")
 
 
-def _has_only_grants_of_setup(document: Document) -> bool:
-    names = {section.removeprefix(GRANT_PREFIX) for section in document.list_sections(GRANT_PREFIX)}
-    return names == {grant.name for grant in people.SETUP_GRANTS}
-
-
-def _check_grants(document: Document, options: argparse.Namespace, *, has_sign_in_file: bool) -> None:
+def _check_grants(
+    document: Document, access: AccessConfig, options: argparse.Namespace, *, has_sign_in_file: bool
+) -> None:
     """Raise StartError if the user wouldn't get the role that the command says."""
     remedy = "Run zkdash setup with the name of a current admin, restart zkdash, and try again"
     if options.action in ("add", "role") and has_sign_in_file:
@@ -113,15 +114,13 @@ def _check_grants(document: Document, options: argparse.Namespace, *, has_sign_i
         if options.name.casefold() in map(str.casefold, named_admins):
             raise StartError(f"[{people.ADMINS}] makes anybody called {options.name} an admin. {remedy}")
 
-    if options.action in ("add", "role") and (group := GROUP_BY_ROLE.get(options.role)):
-        lines = [document.section(section).get("groups") or "" for section in document.list_sections(GRANT_PREFIX)]
-        if not any(group in values.words(line) for line in lines):
-            advice = remedy if has_sign_in_file else f"Add a [grant:NAME] with groups = {group}"
-            raise StartError(f"no grant gives this role. {advice}")
+    group = GROUP_BY_ROLE.get(options.role) if options.action in ("add", "role") else None
+    if group and not any(group in grant.groups for grant in access.grants):
+        advice = remedy if has_sign_in_file else f"Add a [grant:NAME] with groups = {group}"
+        raise StartError(f"no grant gives this role. {advice}")
 
 
-def _run_action(path: Path, options: argparse.Namespace, *, has_roles: bool) -> None:
-    """With `has_roles`, the users file says which role somebody has."""
+def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -> None:
     if options.action == "list":
         _print_users(people.load_users(path))
         return
@@ -129,8 +128,8 @@ def _run_action(path: Path, options: argparse.Namespace, *, has_roles: bool) -> 
     if options.action == "role" and options.role is None:
         role = people.get_role(_find_user(people.load_users(path), options.name))
         sys.stdout.write(f"{role}\n")
-        if not has_roles:
-            sys.stderr.write("zkdash: your own grants may give another role: the page Users lists them\n")
+        if not people.has_only_role_grants(access):
+            sys.stderr.write(_OWN_GRANTS)
         return
 
     password_hash = ""
@@ -138,13 +137,22 @@ def _run_action(path: Path, options: argparse.Namespace, *, has_roles: bool) -> 
         _change_users(people.load_users(path), options, "")  # refuses a wrong name before the prompt
         password_hash = read_password_hash()
     with people.changing_users(path) as users:
-        had_admin = "admin" in map(people.get_role, users.values())
+        had_admin = _has_admin(access, users)
         confirmation = _change_users(users, options, password_hash)
     say(f"{confirmation} in {path}.")
-    if has_roles and options.action == "add":
-        say(f"{options.name} {_ROLE_WORDS[options.role]}")
-    if had_admin and "admin" not in map(people.get_role, users.values()):
+    if people.has_only_role_grants(access):
+        if options.action == "add":
+            say(f"{options.name} {_ROLE_WORDS[options.role]}")
+    elif options.action in ("add", "role") and people.has_role_grants(access):
+        sys.stderr.write(_OWN_GRANTS)
+    if had_admin and not _has_admin(access, users):
         sys.stderr.write("zkdash: that was the last admin. To get one, run: zkdash user role NAME admin\n")
+
+
+def _has_admin(access: AccessConfig, users: dict[str, User]) -> bool:
+    if not access.grants:  # only the users file is known
+        return "admin" in map(people.get_role, users.values())
+    return bool(list_admins(access.with_users(tuple(users.values()))))
 
 
 def _print_users(users: dict[str, User]) -> None:
@@ -155,13 +163,10 @@ def _print_users(users: dict[str, User]) -> None:
 
 def _change_users(users: dict[str, User], options: argparse.Namespace, password_hash: str) -> str:
     """Change the users as the command says, and return what was done."""
-    if not is_valid_name(options.name):
-        raise StartError(
-            "a username must have at most 100 printable characters, and no space, comma, colon, *, ?, [ or ]"
-        )
-
     if options.action == "add":
-        _check_name_is_free(users, options.name)
+        how_to_reset = f"to change the password: zkdash user password {shlex.quote(options.name)}"
+        if problem := people.find_problem_of_new_user(options.name, users, how_to_reset):
+            raise StartError(problem)
         user = User(options.name, password_hash, _parse_groups(options.groups))
         users[options.name] = people.with_role(user, options.role)
         return f"Created user {options.name}"
@@ -186,28 +191,17 @@ def _change_users(users: dict[str, User], options: argparse.Namespace, password_
     return f"Changed the password of {user.name}"
 
 
-def _check_name_is_free(users: dict[str, User], name: str) -> None:
-    spellings = find_names_ignoring_case(users, name)
-    if spellings:
-        existing = spellings[0] if len(spellings) == 1 else name
-        raise StartError(f"{existing} already exists; to change the password: zkdash user password {existing}")
-
-
 def _find_user(users: dict[str, User], name: str) -> User:
     """Return the user with this name, or else the only one whose name differs just in case. Raises StartError."""
     if name in users:
         return users[name]
 
-    spellings = find_names_ignoring_case(users, name)
+    spellings = people.find_names_ignoring_case(users, name)
     if not spellings:
         raise StartError(f"user {name} not found")
     if len(spellings) > 1:
         raise StartError(f"user {name} not found; similar users: {' and '.join(spellings)}")
     return users[spellings[0]]
-
-
-def find_names_ignoring_case(users: dict[str, User], name: str) -> list[str]:
-    return [other for other in users if other.casefold() == name.casefold()]
 
 
 def _parse_groups(text: str) -> tuple[str, ...]:
@@ -233,7 +227,7 @@ def read_password_hash(*, may_be_empty: bool = False) -> str:
 
 
 def _read_password_hash_once(*, may_be_empty: bool) -> str:
-    from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, hash_password
+    from zkdash.access.passwords import find_problem_of_password, hash_password
 
     if sys.stdin.isatty():
         password = getpass.getpass("Password: ")
@@ -245,8 +239,8 @@ def _read_password_hash_once(*, may_be_empty: bool) -> str:
     password = password.strip()
     if may_be_empty and not password:
         return ""
-    if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
-        raise StartError(f"a password must have {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
+    if problem := find_problem_of_password(password):
+        raise StartError(problem)
     return hash_password(password)
 
 

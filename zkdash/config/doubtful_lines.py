@@ -139,7 +139,7 @@ def _warn_of_lost_admins(document: Document, as_written: AccessConfig, protected
 
     if _has_admin(as_written):
         advice = "nobody is an admin: name one here in users, and list whom each denial of whole clusters is for"
-    elif GROUP_BY_ROLE["admin"] in admin_grant.groups and not _list_admins(as_written):
+    elif GROUP_BY_ROLE["admin"] in admin_grant.groups and not list_admins(as_written):
         advice = "nobody is an admin: run zkdash user role NAME admin"
     else:
         return
@@ -149,10 +149,10 @@ def _warn_of_lost_admins(document: Document, as_written: AccessConfig, protected
 def _has_admin(access: AccessConfig) -> bool:
     """Return whether somebody may be an admin. Nobody is to whom a whole cluster is denied."""
     denials = [access.get_people(grant) for grant in access.grants if grant.role == "none" and "/" in grant.paths]
-    return any(not any(denial.include(*admin) for denial in denials) for admin in _list_admins(access))
+    return any(not any(denial.include(*admin) for denial in denials) for admin in list_admins(access))
 
 
-def _list_admins(access: AccessConfig) -> list[tuple[str, list[str]]]:
+def list_admins(access: AccessConfig) -> list[tuple[str, list[str]]]:
     """Return their names and groups. Without a users file, each name or pattern in a grant stands for one."""
     grants = [access.get_people(grant) for grant in access.grants if grant.role == "admin"]
     if access.sign_in == "basic":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -31,6 +31,24 @@ def has_role_grants(access: AccessConfig) -> bool:
 def has_only_role_grants(access: AccessConfig) -> bool:
     """With any other grant, a new person could escape a denial, and a reset could take over somebody who may unmask."""
     return access.sign_in == "basic" and set(access.grants) == SETUP_GRANTS
+
+
+def find_problem_of_name(name: str) -> str:
+    """Return why a new user can't have this name; "" if they can. The users file may have other names, which stay."""
+    if PLAIN_NAME.fullmatch(name):
+        return ""
+    return "a username must have 1 to 100 letters, digits and . _ - + @, and begin with a letter or a digit"
+
+
+def find_problem_of_new_user(name: str, existing: Iterable[str], how_to_reset: str) -> str:
+    """Return why a user of this name can't be added; "" if they can."""
+    if spellings := find_names_ignoring_case(existing, name):
+        return f"user {name if name in spellings else spellings[0]} already exists; {how_to_reset}"
+    return find_problem_of_name(name)
+
+
+def find_names_ignoring_case(names: Iterable[str], name: str) -> list[str]:
+    return [other for other in names if other.casefold() == name.casefold()]
 
 
 def get_role(user: User) -> str:

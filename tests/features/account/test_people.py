@@ -120,6 +120,16 @@ def test_bad_name_is_refused_and_stays_in_the_form(team, name):
     assert f'value="{html.escape(name)}"' in answer.text
 
 
+def test_stored_name_that_no_new_user_may_have_is_managed_on_the_page(team):
+    ada = next(line for line in team.users_file.read_text().splitlines() if line.startswith("ada:"))
+    team.users_file.write_text(f"{team.users_file.read_text()}{ada.replace('ada:', 'corp/kim:', 1)}\n")
+
+    assert change(team.ada, "corp/kim", "role", "operator").status == 303
+    assert team.choose_password(team.visitor(), team.read_link(change(team.ada, "corp/kim", "reset"))).status == 303
+    assert team.ada.post("/account/remove", {"user": "corp/kim"}).status == 303
+    assert "corp/kim" not in team.users_file.read_text()
+
+
 def test_damaged_users_file_is_not_overwritten(team):
     intact = team.users_file.read_text()
     team.users_file.write_text(f"{intact}half a line\n")

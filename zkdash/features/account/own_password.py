@@ -10,9 +10,10 @@ from dataclasses import replace
 from aiohttp import web
 
 from zkdash.access.password_links import is_valid_link
-from zkdash.access.passwords import MAX_PASSWORD_CHARS, MIN_PASSWORD_CHARS, TooManySignIns, hash_password
+from zkdash.access.passwords import TooManySignIns, find_problem_of_password, hash_password
 from zkdash.access.service import RetryLater, check_password, start_password_session
 from zkdash.common.clock import now_ms
+from zkdash.common.words import capitalise
 from zkdash.config.access import User
 from zkdash.features.account.pages import render_account, require_account
 from zkdash.features.account.sign_in import redirect_with_session_cookie
@@ -76,8 +77,8 @@ async def change_password(request: web.Request) -> web.Response:
 
 
 def _check_new_password(form: Mapping[str, str]) -> dict[str, str]:
-    if not MIN_PASSWORD_CHARS <= len(form["password"]) <= MAX_PASSWORD_CHARS:
-        return {"password": f"A password has {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS:,} characters."}
+    if problem := find_problem_of_password(form["password"]):
+        return {"password": f"{capitalise(problem)}."}
     return {} if form["again"] == form["password"] else {"again": "The passwords don't match."}
 
 

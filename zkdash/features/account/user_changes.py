@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from urllib.parse import quote
 
@@ -11,11 +11,12 @@ from aiohttp import web
 
 from zkdash.access.password_links import PasswordLink, make_link
 from zkdash.common.clock import now_ms
+from zkdash.common.words import capitalise
 from zkdash.config import people
 from zkdash.config.access import User
 from zkdash.features.account.pages import require_account
 from zkdash.features.account.user_list import ROLE_CHANGED, render_users
-from zkdash.features.account.users import clear_name
+from zkdash.features.account.users import clear_name, require_other_name
 from zkdash.features.account.users_file import change_users, explain_why_read_only, require_user, take_turn
 from zkdash.store.people import count_links_by_owner
 from zkdash.web.core import ZKDASH, forms
@@ -53,12 +54,9 @@ def _require_role(form: Mapping[str, str]) -> str:
 
 
 def _require_other_user(request: web.Request, form: Mapping[str, str]) -> User:
-    access = request.app[ZKDASH].access
-    user = access.users.get(form["user"])
+    user = request.app[ZKDASH].access.users.get(require_other_name(request, form["user"]))
     if user is None:
         raise web.HTTPConflict(text="This person has been removed.")
-    if access.normalize(user.name) == require_account(request).name:
-        raise web.HTTPConflict(text="You can't change your own role or reset your own password. Ask another admin.")
     return user
 
 
@@ -69,7 +67,7 @@ async def _add(request: web.Request, name: str, role: str) -> web.Response:
         users[name] = people.with_role(User(name, link.hash), role)
 
     access = request.app[ZKDASH].access
-    if problem := _find_problem_of_name(name, {user.name: user for user in access.users.all}):
+    if problem := _find_problem_of_name(name, [user.name for user in access.users.all]):
         return await render_users(request, status=400, dialog="add", problem=problem)
 
     link = make_link(require_account(request).name, now_ms())
@@ -79,12 +77,9 @@ async def _add(request: web.Request, name: str, role: str) -> web.Response:
     return await _show_link(request, name, link)
 
 
-def _find_problem_of_name(name: str, users: Mapping[str, User]) -> str:
-    if not people.PLAIN_NAME.fullmatch(name):
-        return "Enter up to 100 letters, digits and . _ - + @, without spaces."
-    if existing := next((each for each in users if each.casefold() == name.casefold()), ""):
-        return f"{existing} already exists. For a new link, reset their password."
-    return ""
+def _find_problem_of_name(name: str, existing: Iterable[str]) -> str:
+    problem = people.find_problem_of_new_user(name, existing, "for a new link, reset their password")
+    return f"{capitalise(problem)}." if problem else ""
 
 
 async def _change_role(request: web.Request, user: User, role: str, *, is_sure: bool) -> web.Response:

@@ -33,7 +33,7 @@ MAX_REMOVAL_FIELDS = 501
 
 async def show_removal(request: web.Request) -> web.Response:
     """GET /account/remove?user="""
-    name = _require_other_user(request, Query(request, ("user",)).text("user"))
+    name = require_other_name(request, Query(request, ("user",)).text("user"))
     owner = next((owner for owner in await list_members(request) if owner.name == name), None)
     if owner is None:
         raise web.HTTPNotFound(text=f"“{name}” has no sessions, tokens, share links or saved views.")
@@ -62,13 +62,14 @@ async def _get_visible_title(request: web.Request, view: ShareLink) -> str:
     return view.title if is_visible and visible_to(request).reader.may_read_name(view.title) else NO_PERMISSION
 
 
-def _require_other_user(request: web.Request, typed_name: str) -> str:
+def require_other_name(request: web.Request, typed_name: str) -> str:
+    """Return the name as zkdash spells it. Nobody changes or removes themselves, so that an admin remains."""
     person = require_account(request)
     name = request.app[ZKDASH].access.normalize(typed_name)
     if not name or not name.isprintable():
         raise InvalidFields({"user": "Choose a person on the Users page."})
     if name == person.name:
-        raise web.HTTPConflict(text="You can't remove yourself. Ask another admin.")
+        raise web.HTTPConflict(text="You can't do this to your own account. Ask another admin.")
     return name
 
 
@@ -77,7 +78,7 @@ async def remove_person(request: web.Request) -> web.Response:
     require_account(request)
     form = await read_form(request, ("user", "take_over"), MAX_REMOVAL_FIELDS)
     await confirm_account(request)
-    name = _require_other_user(request, form["user"])
+    name = require_other_name(request, form["user"])
     has_taken_over = await asyncio.shield(_remove_in_turn(request, name, form["take_over"].split(",")))
     outcome = "views-taken-over" if has_taken_over else "person-removed"
     if request.app[ZKDASH].access.users.get(name):
@@ -135,7 +136,7 @@ async def end_sessions(request: web.Request) -> web.Response:
     """POST /account/everybody/sessions/end (user)"""
     require_account(request)
     access = request.app[ZKDASH].access
-    name = _require_other_user(request, (await read_form(request, ("user",)))["user"])
+    name = require_other_name(request, (await read_form(request, ("user",)))["user"])
     await write_audit_entry(request, "session-end", name)
     await access.end(access.sessions.list_entries(name))
     return forms.redirect(url_for("/account/everybody"), "sessions-ended")

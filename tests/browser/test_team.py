@@ -74,6 +74,25 @@ def test_new_colleague_acknowledges_an_outage_on_a_phone(team, admin, own_server
     expect(admin.locator("#done")).to_contain_text("bob is now an operator.")
 
 
+def test_used_password_link_says_so_at_once_and_a_newer_one_opens_in_the_same_tab(tmp_path, open_page):
+    with running_team(tmp_path) as team:
+        used = team.read_link(team.ada.post("/account/everybody", {"user": "bob", "role": "viewer", "action": "add"}))
+        team.choose_password(team.visitor(), used)
+
+        page = open_page(own=True, ignore_https_errors=True)
+        page.goto(used)
+        expect(page.get_by_role("alert")).to_contain_text("already used")
+        expect(page.get_by_role("link", name="Sign in")).to_have_attribute("href", "/sign-in")
+        assert violations(page, "main") == {}
+
+        page.goto(team.read_link(team.ada.post("/account/everybody", {"user": "bob", "action": "reset"})))
+        page.get_by_label("Password", exact=True).fill(PASSWORD)
+        page.get_by_label("Repeat password").fill(PASSWORD)
+        page.get_by_role("button", name="Save and sign in").click()
+        expect(page.locator("#done")).to_have_text("Password saved.")
+        page.close()
+
+
 def test_changed_limit_reaches_the_hook_and_turning_it_off_asks_first(team, admin, sink):
     admin.goto(f"{team.url}/alerts/rules")
     rule = admin.locator("#rule-znodes")

@@ -13,7 +13,9 @@ from pathlib import Path
 
 from zkdash.cli.program import Parser, add_config_option, build_command_environment, get_config_files, say
 from zkdash.common import StartError
+from zkdash.common.clock import now_ms
 from zkdash.common.files import acting_as_owner_of
+from zkdash.common.words import count
 from zkdash.config import people
 from zkdash.config.access import GROUP_BY_ROLE, AccessConfig, User, is_valid_name, read_access, read_users_path
 from zkdash.config.doubtful_lines import list_admins
@@ -137,7 +139,7 @@ def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -
         _change_users(people.load_users(path), options, "")  # refuses a wrong name before the prompt
         password_hash = read_password_hash()
     with people.changing_users(path) as users:
-        had_admin = _has_admin(access, users)
+        users_before = dict(users)
         confirmation = _change_users(users, options, password_hash)
     say(f"{confirmation} in {path}.")
     if people.has_only_role_grants(access):
@@ -145,8 +147,21 @@ def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -
             say(f"{options.name} {_ROLE_WORDS[options.role]}")
     elif options.action in ("add", "role") and people.has_role_grants(access):
         sys.stderr.write(_OWN_GRANTS)
-    if had_admin and not _has_admin(access, users):
+    if options.action in ("role", "remove"):
+        _warn_of_password_links(access, _find_user(users_before, options.name), users)
+    if _has_admin(access, users_before) and not _has_admin(access, users):
         sys.stderr.write("zkdash: that was the last admin. To get one, run: zkdash user role NAME admin\n")
+
+
+def _warn_of_password_links(access: AccessConfig, before: User, users: dict[str, User]) -> None:
+    """`before` is the user whom the command has changed or removed."""
+    from zkdash.access.password_links import count_links_of
+
+    if before.name in users and people.get_role(users[before.name]) == "admin":
+        return
+    normalize = access.with_users(tuple(users.values())).normalize
+    if number := count_links_of(before, users.values(), normalize, now_ms()):
+        sys.stderr.write(f"zkdash: this ends {count(number, 'unused password link')} that {before.name} created\n")
 
 
 def _has_admin(access: AccessConfig, users: dict[str, User]) -> bool:

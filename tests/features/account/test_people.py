@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.processes.team import PASSWORD, running_team
 from tests.support.website.team_views import team_form
-from zkdash.access.password_links import LIFETIME_S, is_valid_link, make_link
+from zkdash.access.password_links import LIFETIME_S, LinkState, check_link, count_links_of, make_link
 from zkdash.cli.program import main
 from zkdash.config.access import ARGON2_HASH, User
 
@@ -36,18 +36,54 @@ def test_link_looks_like_a_hash_and_ends():
     assert ARGON2_HASH.fullmatch(link.hash)
     assert ARGON2_HASH.fullmatch(make_link("ä" * 100, now=0).hash)
     assert link.secret not in link.hash
-    assert is_valid_link(user, link.secret, admins, now=LIFETIME_S * 1000 - 1)
-    assert not is_valid_link(user, link.secret, admins, now=LIFETIME_S * 1000)
-    assert not is_valid_link(user, link.hash.rpartition("$")[2], admins, now=0)
+    assert check_link(user, link.secret, admins, now=LIFETIME_S * 1000 - 1) is LinkState.VALID
+    assert check_link(user, link.secret, admins, now=LIFETIME_S * 1000) is LinkState.EXPIRED
+    assert check_link(user, link.hash.rpartition("$")[2], admins, now=0) is LinkState.UNKNOWN
+
+
+def test_only_the_right_secret_reveals_why_a_link_has_ended():
+    link, nobody = make_link("ada", now=0), {}.get
+    user = User("bob", link.hash)
+
+    assert check_link(user, link.secret, nobody, now=0) is LinkState.REVOKED
+    assert {check_link(each, "wrong", nobody, now) for each in (user, None) for now in (0, link.ends_at)} == {
+        LinkState.UNKNOWN
+    }
+
+
+def test_only_working_links_count_for_their_maker():
+    ada = User("Ada", "", ("role:admin",))
+    users = [User("x", make_link(maker, now).hash) for maker, now in (("ada", 0), ("ada", 1000), ("eve", 1000))]
+
+    assert count_links_of(ada, users, str.casefold, now=LIFETIME_S * 1000) == 1
+    assert count_links_of(User("Ada", ""), users, str.casefold, now=0) == 0
+
+
+def test_demotion_counts_password_links_which_then_give_the_reason(team, capsys):
+    link = team.read_link(change(team.invite("meg", "admin"), "newcomer", "add", "viewer"))
+    page, _, secret = link.partition("#")
+    check = {"code": secret, "action": "check"}
+
+    assert "1 unused password link that they created" in change(team.ada, "meg", "role", "operator").text
+    assert team.visitor().post(page, check).status == 204
+    assert change(team.ada, "meg", "role-anyway", "operator").status == 303
+    assert "is no longer an admin" in team.visitor().post(page, check).text
+
+    assert change(team.ada, "meg", "role", "admin").status == 303
+    for role, is_warned in (("admin", False), ("viewer", True)):
+        assert main(["user", "role", "meg", role, "-c", str(team.dash.config_file)]) == 0
+        assert ("this ends 1 unused password link" in capsys.readouterr().err) is is_warned
 
 
 @pytest.mark.gate
 def test_link_ends_when_its_maker_is_removed(team):
     link = team.read_link(change(team.invite("leaver", "admin"), "puppet", "add", "admin"))
+    for page in (USERS, "/account/remove?user=leaver"):
+        assert "1 unused password link that they created" in team.ada.get(page).text
     team.ada.post("/account/remove", {"user": "leaver"})
 
     assert team.choose_password(team.visitor(), link).status == 400
-    assert "Link expired" in team.ada.get(USERS).text.partition(">puppet<")[2].partition("</tr>")[0]
+    assert "Link revoked" in team.ada.get(USERS).text.partition(">puppet<")[2].partition("</tr>")[0]
 
 
 @pytest.mark.gate
@@ -210,11 +246,12 @@ def test_command_says_the_role_and_is_audited(team, monkeypatch, capsys):
         return "".join(capsys.readouterr())
 
     monkeypatch.setattr("sys.stdin", io.StringIO(f"{PASSWORD}\n"))
+    earlier_entries = team.ada.get("/audit").text.count("with: zkdash user")
     assert "fay is an operator." in run("add", "fay", "--role", "operator")
     run("role", "fay", "admin")
 
     assert run("role", "fay") == "admin\n"
-    assert team.sign_in("fay").get("/audit").text.count("with: zkdash user") == 2
+    assert team.sign_in("fay").get("/audit").text.count("with: zkdash user") == earlier_entries + 2
 
 
 def test_name_that_the_command_removes_and_adds_at_once_inherits_no_token(team, monkeypatch):

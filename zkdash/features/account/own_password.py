@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from zkdash.access.password_links import is_valid_link
+from zkdash.access.password_links import LinkState, check_link
 from zkdash.access.passwords import TooManySignIns, find_problem_of_password, hash_password
 from zkdash.access.service import RetryLater, check_password, start_password_session
 from zkdash.common.clock import now_ms
@@ -39,15 +39,21 @@ def _render_link_form(request: web.Request, code: str, problems: Mapping[str, st
 
 
 async def submit_link_form(request: web.Request) -> web.Response:
-    """POST /sign-in/password?user= (code, password, again): `code` is the link's secret, or the whole link."""
+    """POST /sign-in/password?user= (code, password, again, action): `code` is the link's secret, or the whole link.
+
+    The page's script sends the action "check", which only finds out whether the link works.
+    """
     dashboard = request.app[ZKDASH]
-    form = await forms.read_form(request, ("code", *_NEW_PASSWORD_FIELDS))
+    form = await forms.read_form(request, ("code", "action", *_NEW_PASSWORD_FIELDS))
     code = form["code"].rpartition("#")[2]
     await dashboard.access.reload_users()
     user = dashboard.access.users.get(Query(request, ("user",)).text("user"))
-    is_valid = user is not None and is_valid_link(user, code, dashboard.access.users.get, now_ms())
-    if user is None or not is_valid or explain_why_no_passwords(dashboard.config):
-        return _render_link_form(request, "", {"code": "This link no longer works"})
+    state = check_link(user, code, dashboard.access.users.get, now_ms())
+    if user is None or state is not LinkState.VALID or explain_why_no_passwords(dashboard.config):
+        status = 200 if form["action"] == "check" else 400
+        return render(request, "account/password_refusal.html", status=status, state=state)
+    if form["action"] == "check":
+        return web.Response(status=204)
     if problems := _check_new_password(form):
         return _render_link_form(request, code, problems)
     return await asyncio.shield(_set_password(request, user, form["password"], next_url=url_for("/")))

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from zkdash.access.password_links import PasswordLink, make_link
+from zkdash.access.password_links import PasswordLink, count_links_of, make_link
 from zkdash.common.clock import now_ms
 from zkdash.common.words import capitalise
 from zkdash.config import people
@@ -86,14 +86,17 @@ async def _change_role(request: web.Request, user: User, role: str, *, is_sure: 
     def change(users: dict[str, User]) -> None:
         users[user.name] = people.with_role(require_user(users, user.name), role)
 
-    dashboard = request.app[ZKDASH]
-    name, former_role = dashboard.access.normalize(user.name), people.get_role(user)
+    store, access = request.app[ZKDASH].store, request.app[ZKDASH].access
+    name, former_role = access.normalize(user.name), people.get_role(user)
     if role == former_role:
         return forms.redirect(url_for("/account/everybody"), "")
-    if role == "viewer" and not is_sure:
-        links = await dashboard.store.read(count_links_by_owner, now_ms(), dashboard.access.normalize)
-        if links[name]:
-            return await render_users(request, dialog="demote", name=name, links=links[name])
+    if not is_sure:
+        links = (await store.read(count_links_by_owner, now_ms(), access.normalize))[name] if role == "viewer" else 0
+        password_links = count_links_of(user, access.users.all, access.normalize, now_ms())
+        if links or password_links:
+            return await render_users(
+                request, dialog="demote", name=name, new_role=role, links=links, password_links=password_links
+            )
 
     await change_users(request, change)
     await write_audit_entry(request, "person-role", user.name, role=role, formerly=former_role)

@@ -11,7 +11,7 @@ from urllib.parse import unquote, urlsplit
 
 from aiohttp import web
 
-from zkdash.access.password_links import find_link_end
+from zkdash.access.password_links import LinkState, count_links_of, find_link_state, read_link
 from zkdash.access.permissions import Grant, Permissions
 from zkdash.access.sessions import Session, Token
 from zkdash.common.clock import now_ms
@@ -39,7 +39,9 @@ class Member:
     permissions: Permissions | None
     """None if their groups are unknown."""
     link_ends_at: int | None
-    """Only while they have a link in place of a password."""
+    link_state: LinkState | None
+    """These two are only set while they have a link in place of a password."""
+    sent_password_links: int
     sessions: Sequence[Session]
     tokens: Sequence[Token]
     links: int
@@ -109,10 +111,13 @@ def _build_members(request: web.Request, stored: _StoredFacts) -> list[Member]:
 
     def build(name: str) -> Member:
         user = access.users.get(name)
+        link = read_link(user) if user else None
         return Member(
             name=name,
             permissions=access.permissions(name, groups_by_name[name]) if name in groups_by_name else None,
-            link_ends_at=find_link_end(user, access.users.get) if user else None,
+            link_ends_at=link.ends_at if link else None,
+            link_state=find_link_state(link, access.users.get, now_ms()) if link else None,
+            sent_password_links=count_links_of(user, access.users.all, access.normalize, now_ms()) if user else 0,
             sessions=[each for each in access.sessions.list_entries(name) if access.is_session_valid(each)],
             tokens=[
                 token if reader.may_read_name(token.name) else replace(token, name=NO_PERMISSION)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import re
 import stat
 from collections.abc import Callable
 from pathlib import Path
@@ -91,15 +92,17 @@ def test_stored_name_that_no_new_user_may_have_is_still_managed(tmp_path: Path, 
     assert read_users(path) == ()
 
 
-def test_user_command_requires_a_users_file(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_user_command_says_where_it_has_looked(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delenv("ASAB_CONFIG", raising=False)
-    assert main(["user", "list"]) == 1
-    assert (
-        "name the users file with --file FILE, or a configuration that has [access] users_file with -c FILE"
-        in capsys.readouterr().err
-    )
+    for name in ("ASAB_CONFIG", "STATE_DIRECTORY", "XDG_STATE_HOME"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert main(["user", "password", "ada"]) == 1
+    assert re.search(f"looked in: {tmp_path}/.*zkdash.sign-in.ini\n.*as zkdash's user", capsys.readouterr().err)
+
+    assert main(["user", "password", "ada", "--file", f"{tmp_path}/users"]) == 1
+    assert f"user ada not found in {tmp_path}/users" in capsys.readouterr().err
     assert main(["user"]) in (0, 2)
 
 

@@ -20,7 +20,7 @@ from zkdash.config import people
 from zkdash.config.access import GROUP_BY_ROLE, AccessConfig, User, is_valid_name, read_access, read_users_path
 from zkdash.config.doubtful_lines import list_admins
 from zkdash.config.ini import Document
-from zkdash.config.sign_in_file import find_used_file, read_with_sign_in
+from zkdash.config.sign_in_file import find_setup_files, find_used_file, read_with_sign_in
 from zkdash.config.store import read_store
 
 HELP_BY_ACTION = {
@@ -128,7 +128,7 @@ def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -
         return
 
     if options.action == "role" and options.role is None:
-        role = people.get_role(_find_user(people.load_users(path), options.name))
+        role = people.get_role(_find_user(people.load_users(path), options.name, path))
         sys.stdout.write(f"{role}\n")
         if not people.has_only_role_grants(access):
             sys.stderr.write(_OWN_GRANTS)
@@ -136,11 +136,11 @@ def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -
 
     password_hash = ""
     if options.action in ("add", "password"):
-        _change_users(people.load_users(path), options, "")  # refuses a wrong name before the prompt
+        _change_users(people.load_users(path), path, options, "")  # refuses a wrong name before the prompt
         password_hash = read_password_hash()
     with people.changing_users(path) as users:
         users_before = dict(users)
-        confirmation = _change_users(users, options, password_hash)
+        confirmation = _change_users(users, path, options, password_hash)
     say(f"{confirmation} in {path}.")
     if people.has_only_role_grants(access):
         if options.action == "add":
@@ -148,7 +148,7 @@ def _run_action(path: Path, options: argparse.Namespace, access: AccessConfig) -
     elif options.action in ("add", "role") and people.has_role_grants(access):
         sys.stderr.write(_OWN_GRANTS)
     if options.action in ("role", "remove"):
-        _warn_of_password_links(access, _find_user(users_before, options.name), users)
+        _warn_of_password_links(access, _find_user(users_before, options.name, path), users)
     if _has_admin(access, users_before) and not _has_admin(access, users):
         sys.stderr.write("zkdash: that was the last admin. To get one, run: zkdash user role NAME admin\n")
 
@@ -176,7 +176,7 @@ def _print_users(users: dict[str, User]) -> None:
         sys.stdout.write(f"{user.name}{groups}\n")
 
 
-def _change_users(users: dict[str, User], options: argparse.Namespace, password_hash: str) -> str:
+def _change_users(users: dict[str, User], path: Path, options: argparse.Namespace, password_hash: str) -> str:
     """Change the users as the command says, and return what was done."""
     if options.action == "add":
         how_to_reset = f"to change the password: zkdash user password {shlex.quote(options.name)}"
@@ -186,7 +186,7 @@ def _change_users(users: dict[str, User], options: argparse.Namespace, password_
         users[options.name] = people.with_role(user, options.role)
         return f"Created user {options.name}"
 
-    user = _find_user(users, options.name)
+    user = _find_user(users, options.name, path)
     if options.action == "remove":
         del users[user.name]
         return f"Deleted user {user.name}"
@@ -206,14 +206,14 @@ def _change_users(users: dict[str, User], options: argparse.Namespace, password_
     return f"Changed the password of {user.name}"
 
 
-def _find_user(users: dict[str, User], name: str) -> User:
+def _find_user(users: dict[str, User], name: str, path: Path) -> User:
     """Return the user with this name, or else the only one whose name differs just in case. Raises StartError."""
     if name in users:
         return users[name]
 
     spellings = people.find_names_ignoring_case(users, name)
     if not spellings:
-        raise StartError(f"user {name} not found")
+        raise StartError(f"user {name} not found in {path}")
     if len(spellings) > 1:
         raise StartError(f"user {name} not found; similar users: {' and '.join(spellings)}")
     return users[spellings[0]]
@@ -263,13 +263,17 @@ def _find_users_file(options: argparse.Namespace) -> tuple[Path, Document | None
     """Return the users file, and the configuration if that names it."""
     if options.file is not None:
         return Path(options.file), None
-    document = read_with_sign_in(get_config_files(options), build_command_environment(options), options.store)
+    environ = build_command_environment(options)
+    document = read_with_sign_in(get_config_files(options), environ, options.store)
     path = read_users_path(document)
     if path is None and document.errors:
         raise StartError(str(document.errors[0]))
     if path is None:
+        files = find_setup_files(options.store or document.section("store").get("url") or "", environ)
+        places = [*document.files, *([files.sign_in] if files else [])]
         raise StartError(
-            "sign-in isn't set up: run zkdash setup NAME first. Or "
-            "name the users file with --file FILE, or a configuration that has [access] users_file with -c FILE"
+            f"no users file is configured; looked in: {', '.join(map(str, places)) or 'no file'}\n"
+            "If zkdash already has sign-in, run this as zkdash's user, with the -c and --store that zkdash runs with.\n"
+            "Otherwise, run zkdash setup NAME first, or name the users file with --file FILE."
         )
     return path, document

@@ -104,6 +104,10 @@ def test_link_works_once_and_its_secret_is_nowhere(team):
     assert all(words in team.ada.get("/audit?who=").text for words in ("added a person</td>", "reset a password</td>"))
 
 
+def test_sign_in_page_names_the_command_for_a_forgotten_password(team):
+    assert "zkdash user password NAME" in team.visitor().get("/sign-in").text
+
+
 def test_own_password_needs_the_current_one_and_ends_other_sessions(team):
     eve = team.invite("eve", "viewer")
     other, script = team.sign_in("eve"), team.create_token(eve, "viewer")

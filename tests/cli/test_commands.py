@@ -303,3 +303,20 @@ def test_closed_pipe_prints_no_traceback(conf: Path) -> None:
             [*PROGRAM, "check", "-c", str(conf)], stdout=closed, stderr=subprocess.PIPE, text=True, check=False
         )
     assert done.stderr == ""
+
+
+@pytest.mark.parametrize(
+    ("missing", "arguments", "library"),
+    [
+        ("_zstd", ["check"], "libzstd-dev"),
+        ("_zstd", ["--listen", "127.0.0.1:0"], "libzstd-dev"),
+        ("_lzma", ["check"], "liblzma-dev"),
+    ],
+)
+def test_python_without_an_optional_module_gets_one_line(missing: str, arguments: list[str], library: str) -> None:
+    script = f"import sys; sys.modules[{missing!r}] = None; from zkdash.cli import main; sys.exit(main())"
+    done = subprocess.run(
+        [sys.executable, "-c", script, *arguments], capture_output=True, text=True, timeout=120, check=False
+    )
+    (line,) = done.stderr.splitlines()
+    assert (done.returncode, f"install {library}" in line) == (1, True)

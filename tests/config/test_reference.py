@@ -168,8 +168,6 @@ def test_guides_hours_for_nights_are_all_but_its_office_hours() -> None:
     assert all(office.contains(at) != nights.contains(at) for at in hours_of_a_week)
 
 
-def test_check_says_who_sees_what_an_observer_records(tmp_path: Path) -> None:
-    config = Configured(tmp_path)("[zookeeper:prod]\nservers = zk1\nrecord = /\nobserver = yes\n")
-    assert "Changes also shows ACL-protected values" in describe(config)
-    only_listening = Configured(tmp_path)("[zookeeper:prod]\nservers = zk1\nobserver = yes\n")
-    assert "ACL-protected" not in describe(only_listening)
+def test_check_does_not_claim_that_an_observer_shows_protected_values(tmp_path: Path) -> None:
+    summary = describe(Configured(tmp_path)("[zookeeper:prod]\nservers = zk1\nrecord = /\nobserver = yes\n"))
+    assert ("records /" in summary, "ACL" in summary) == (True, False)

@@ -570,3 +570,15 @@ def test_section_that_a_file_has_taken_over_may_be_edited(filled):
 
 def test_removal_needs_the_stamp_also_without_an_old_section(filled):
     assert "open it again" in refusal(filled.save, Edit("alert:hook", None)).problems[""]
+
+
+@pytest.mark.parametrize("written", ["prod", "old"])
+def test_removed_cluster_leaves_saved_receivers_but_widens_none_to_all_clusters(home, written):
+    home.add("zookeeper:prod", servers="zk1", former_name="old")
+    home.add("zookeeper:dev", servers="zk2")
+    for name, clusters in (("both", f"{written}, dev"), ("only", written), ("all", "")):
+        home.save(Edit(f"alert:{name}", {"url": HOOK, "clusters": clusters}, despite_warnings=True))
+    home.remove("zookeeper:prod", anyway=True)
+
+    saved = home.start().saved.sections
+    assert [saved[f"alert:{name}"].get("clusters") for name in ("both", "only", "all")] == ["dev", written, None]

@@ -6,11 +6,13 @@ from urllib.parse import urlencode
 
 from kazoo.security import make_digest_acl
 
+from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy
 from tests.support.network.http import Answer, request
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
 from tests.support.website.html import Page
+from zkdash.demo import free_port
 
 CONFIG = "[zookeeper]\napp = off\n[web]\nsave_in_browser = yes\n"
 PASSWORD = "p$ss#w0rd"
@@ -96,3 +98,28 @@ def test_warning_needs_confirmation_and_an_unused_cluster_can_be_corrected(zkdas
     assert post(dash, servers=link.address, name="other", saved="prod", stamp=stamp, do="save-untested").status == 303
     assert {cluster["name"] for cluster in dash.api("/clusters")["clusters"]} == {"prod", "other"}
     assert dash.get("/add-cluster?unused=prod").status == 404
+
+
+def test_removal_names_what_used_a_former_name_and_a_receiver_still_hears_the_end(zkdash) -> None:
+    def save(name: str, **fields: str) -> None:
+        assert post(dash, name=name, servers=servers, do="save-despite-warnings", **fields).status == 303
+
+    pages = "[status:shop]\nclusters = prod\n[status:rest]\nclusters = dev\n"
+    config = CONFIG.replace("app = off", "app = off\nadmin = off\nsession_timeout = 1s") + pages
+    dash = zkdash(f"dev=127.0.0.1:{free_port()}", config=config).start()
+    servers = f"127.0.0.1:{free_port()}"
+    save("prod")
+    save("orders", saved="prod", stamp=read_stamp(dash.get("/clusters/prod/settings")))
+
+    with HookSink().serving() as sink:
+        receiver = {"name": "hook", "url": sink.url, "choose": "clusters", "clusters": "dev,orders", "action": "save"}
+        assert post(dash, "/alerts/receivers/new", **receiver).status == 303
+        dash.wait_for(lambda: "orders" in repr([hit.json() for hit in sink.hits]), 30, "the alert")
+
+        settings = dash.get("/clusters/orders/settings")
+        assert "will go on without it: <b>receiver hook</b>." in settings.text
+        assert "until you change them: <b>status page shop</b>." in settings.text
+        assert post(dash, "/remove-cluster", saved="orders", stamp=read_stamp(settings)).status == 303
+
+        assert "orders" not in (dash.folder / "zkdash.saved.ini").read_text()
+        dash.wait_for(lambda: "No longer monitored" in repr([hit.json() for hit in sink.hits]), 30, "the alert's end")

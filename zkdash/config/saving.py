@@ -360,19 +360,28 @@ def _follow_rename(sections: Sections, old_name: str, name: str) -> Iterator[tup
             yield section, {**settings, "clusters": ", ".join(names)}
 
 
-def _follow_removal(running: Config, sections: Sections, name: str) -> Iterator[tuple[str, Settings]]:
-    """Yield the sections without a removed cluster's rules, or a later cluster of its name would inherit them.
+def list_names_of(config: Config, name: str) -> set[str]:
+    """Return a cluster's name and its former names, by which other sections still select it."""
+    return {name, *(former for cluster in config.clusters if cluster.name == name for former in cluster.former_names)}
 
-    Those about its servers pass to another path of its ensemble, to which they have applied as well.
+
+def _follow_removal(running: Config, sections: Sections, name: str) -> Iterator[tuple[str, Settings]]:
+    """Yield the sections without a removed cluster's name and rules, or a later cluster of its name would inherit them.
+
+    Rules about its servers pass to another path of its ensemble, to which they have applied as well. A receiver keeps
+    its last name, because it would get the alerts of all clusters without any.
     """
+    removed_names = list_names_of(running, name)
     other_paths = [path for path in group_by_ensemble(running.clusters).get(name, ()) if path != name]
     keys_about_servers = {rule.key for rule in rule_options().values() if rule.is_about_servers}
     for section, settings in sections.items():
         selector = settings.get("clusters", "")
         names = [] if has_tag_syntax(selector) else values.words(selector)
-        if name not in names or not section.startswith(RULE_PREFIXES) or section in running.saved.faults:
+        if removed_names.isdisjoint(names) or section in running.saved.faults:
             yield section, settings
             continue
         heirs = other_paths[:1] if keys_about_servers & settings.keys() else []
-        if remaining := [each for each in names if each != name] or heirs:
+        if remaining := [each for each in names if each not in removed_names] or heirs:
             yield section, {**settings, "clusters": ", ".join(remaining)}
+        elif not section.startswith(RULE_PREFIXES):
+            yield section, settings

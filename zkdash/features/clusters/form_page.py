@@ -13,7 +13,7 @@ from zkdash.config import Config, values
 from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, KUBERNETES, ClusterConfig
 from zkdash.config.grammar import write_item
 from zkdash.config.saved import RULE_PREFIXES, Problems
-from zkdash.config.saving import stamp_of
+from zkdash.config.saving import list_names_of, stamp_of
 from zkdash.config.selections import list_selections
 from zkdash.features.clusters.connection_result import ConnectionResult, describe_servers
 from zkdash.store.access import AuditFilter
@@ -53,6 +53,15 @@ class Outcome:
     found_servers: str = ""
     config_lines: str = ""
     shows_more_options: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Dependants:
+    """The sections that spell out a cluster's name or a former one, by what its removal does to them."""
+
+    continuing: list[str] = field(default_factory=list)
+    emptied: list[str] = field(default_factory=list)
+    deleted: list[str] = field(default_factory=list)
 
 
 async def show_new_cluster(request: web.Request) -> web.Response:
@@ -135,20 +144,25 @@ async def render_form(request: web.Request, form: ClusterForm, outcome: Outcome,
         **build_form_variables(request, form),
         outcome=outcome,
         up_name=form.saved if _is_saved_and_in_use(config, form.saved) else "",
-        dependants=_list_sections_that_name(config, form.saved) if form.saved else [],
-        has_saved_rules=any(
-            section.startswith(RULE_PREFIXES) and settings.get("clusters") == form.saved
-            for section, settings in config.saved.sections.items()
-        ),
+        dependants=_find_dependants(config, form.saved),
         addition=await _find_addition(request, form.saved) if form.saved else None,
     )
 
 
-def _list_sections_that_name(config: Config, name: str) -> list[str]:
-    """Return the receivers, status pages and other sections that spell out a cluster's name."""
-    selections = [each for each in list_selections(config) if name in each.selector.list_spelt_out()]
-    going = [each for each in config.saved.sections if each.startswith(RULE_PREFIXES)]
-    return [each.section for each in selections if each.section not in going or each.selector.items != (name,)]
+def _find_dependants(config: Config, name: str) -> Dependants:
+    names = list_names_of(config, name)
+    dependants = Dependants()
+    for selection in list_selections(config):
+        if names.isdisjoint(selection.selector.list_spelt_out()):
+            continue
+        is_saved = selection.section in config.saved.sections and selection.section not in config.saved.problems
+        if not names.issuperset(selection.selector.items):
+            dependants.continuing.append(selection.section)
+        elif is_saved and selection.section.startswith(RULE_PREFIXES):
+            dependants.deleted.append(selection.section)
+        else:
+            dependants.emptied.append(selection.section)
+    return dependants
 
 
 async def _find_addition(request: web.Request, name: str) -> AuditEntry | None:

@@ -14,6 +14,7 @@ from tests.support.website.team_views import team_form
 from zkdash.access.password_links import LIFETIME_S, LinkState, check_link, count_links_of, make_link
 from zkdash.cli.program import main
 from zkdash.config.access import ARGON2_HASH, User
+from zkdash.demo import free_port
 
 USERS = "/account/everybody"
 HEAP_OFF = {"cluster-0": "*", "state-0": "off", "action": "save"}
@@ -266,3 +267,16 @@ def test_name_that_the_command_removes_and_adds_at_once_inherits_no_token(team, 
     team.sign_in("gus")
 
     team.dash.wait_for(lambda: script.get("/api/v1/clusters").status == 401, 0, "the end of the token")
+
+
+def test_only_admins_are_asked_whether_a_cluster_was_renamed(team):
+    viewer, operator = team.invite("val", "viewer"), team.invite("otto", "operator")
+    servers = f"servers = 127.0.0.1:{free_port()}\nadmin = off\nsession_timeout = 1s\n"
+    try:
+        team.reload(f"[zookeeper:before]\n{servers}")
+        team.dash.wait_for(lambda: '"before"' in team.ada.get("/api/v1/events").text, 30, "its first event")
+        team.reload(f"[zookeeper:after]\n{servers}")
+        team.dash.wait_for(lambda: "banner-renamed" in team.ada.get("/").text, 30, "the question")
+        assert ["banner-renamed" in each.get("/").text for each in (viewer, operator)] == [False, False]
+    finally:
+        team.reload("")

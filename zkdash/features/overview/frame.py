@@ -228,6 +228,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     hold_reason = dashboard.alerts.hold_reason if replicas.is_active else ""
     offline_reason = dashboard.ensemble.offline
     may_monitor = viewer.may_monitor_zkdash
+    gets_advice_on_renames = viewer.policy.advice and reviews_renames(viewer, dashboard)
 
     for_everybody: dict[str, object] = {
         "edit": dashboard.config_edits.pending if viewer.may_configure else None,
@@ -246,7 +247,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "renamed": {
             name: former_names
             for name, former_names in dashboard.suggested_former_names.items()
-            if viewer.policy.advice and all(map(viewer.sees_cluster, (name, *former_names)))
+            if gets_advice_on_renames and all(map(viewer.sees_cluster, (name, *former_names)))
         },
         # These name clusters, routes and replicas, but no znode.
         "heartbeat_error": dashboard.heartbeat.error if may_monitor else "",

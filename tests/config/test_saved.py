@@ -307,6 +307,8 @@ def test_name_in_a_file_wins_and_nothing_is_merged_or_lost(filled, own):
     assert (cluster.servers, cluster.auth) == ((("elsewhere", 2181),), ())
     assert f"{filled.conf}:1 has this name" in config.saved.unused["zookeeper:prod"]
     assert not config.saved.faults
+    assert not config.saved.describe_trouble()
+    assert any("[zookeeper:prod] isn't in use" in warning for warning in config.warnings)
 
     filled.add("alert:second", url=HOOK)
     assert filled.reload("").clusters[0].auth == (("digest", "ada:s3cret"),)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from urllib.parse import urlencode
 
 from kazoo.security import make_digest_acl
@@ -93,6 +94,8 @@ def test_warning_needs_confirmation_and_an_unused_cluster_can_be_corrected(zkdas
     dash.sighup()
     dash.wait_for(lambda: "/add-cluster?unused=prod" in dash.get("/add-cluster").text, 0, "the unused cluster")
     assert "Defined in the configuration file" in dash.get("/clusters/prod/settings").text
+    assert "banner-reload" not in dash.get("/").text
+    assert re.search(r"^zkdash_config_last_reload_successful\S* 1", dash.get("/metrics").text, re.MULTILINE)
 
     stamp = read_stamp(dash.get("/add-cluster?unused=prod"))
     assert post(dash, servers=link.address, name="other", saved="prod", stamp=stamp, do="save-untested").status == 303

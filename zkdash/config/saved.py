@@ -139,9 +139,15 @@ class Saved:
         lines = [f"{self.path}: {error}" for error in self._file_errors]
         for section, reason in self.kept.items():
             lines.append(f"{self.path}: [{section}] has an error, so zkdash keeps its previous settings: {reason}")
-        for section, reason in self.unused.items():
-            lines.append(f"{self.path}: [{redact(section)}] isn't in use: {reason}")
-        return lines
+        return lines + self._describe_unused(section for section in self.problems if section not in self.taken)
+
+    def describe_taken(self) -> list[str]:
+        """These are no trouble: copying a section into a file is how people take it over."""
+        return self._describe_unused(section for section in self.problems if section in self.taken)
+
+    def _describe_unused(self, sections: Iterable[str]) -> list[str]:
+        reasons = self.unused
+        return [f"{self.path}: [{redact(section)}] isn't in use: {reasons[section]}" for section in sections]
 
 
 def find_own_file(store_url: str, environ: Mapping[str, str], suffix: str) -> Path | None:

@@ -101,7 +101,7 @@ def build_with_saved(saved: Saved, build: Callable[[Sections], Config], environ:
         cluster_off_reason=off_reason or _explain_why_no_clusters(own_config),
         rule_off_reason=off_reason or _explain_why_no_rules(own_config),
     )
-    warnings = (*config.warnings, *saved.describe_trouble(), *_warn_of_file(own_config, saved))
+    warnings = (*config.warnings, *saved.describe_trouble(), *saved.describe_taken(), *_warn_of_file(own_config, saved))
     return replace(config, saved=saved, warnings=warnings)
 
 

@@ -213,7 +213,7 @@ def _list_saved_clusters(dashboard: Dashboard) -> list[str]:
 
 def _list_unused_kinds(dashboard: Dashboard) -> list[str]:
     """Return the kinds of saved sections of which a form can correct one."""
-    unused = dashboard.config.saved.problems
+    unused = dashboard.config.saved.problems.keys() - dashboard.config.saved.taken
     return [kind for kind in KEYS_BY_KIND if any(section.partition(":")[0] == kind for section in unused)]
 
 

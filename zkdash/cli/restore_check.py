@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import math
 import sys
 
-from zkdash.access.password_links import find_link_end
+from zkdash.access.password_links import LinkState, find_link_state, read_link
 from zkdash.access.sign_in_setup import check_sign_in_is_on
 from zkdash.cli.program import load_config, say
 from zkdash.common import StartError
@@ -46,7 +45,8 @@ def _can_somebody_sign_in(config: Config) -> bool:
     users = {user.name: user for user in config.access.users}
     grants = [grant for grant in config.access.grants if grant.role != "none"]
     admitted = {name for grant in grants for name in list_users_of_grant(config, grant)}
-    return any((find_link_end(users[name], users.get) or math.inf) > now_ms() for name in admitted)
+    links = [read_link(users[name]) for name in admitted]
+    return any(link is None or find_link_state(link, users.get, now_ms()) is LinkState.VALID for link in links)
 
 
 def _describe_content(config: Config) -> str:

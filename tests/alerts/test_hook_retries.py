@@ -7,6 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.builders.cluster_logs import always_together
+from tests.support.builders.incidents import incident
 from tests.support.builders.observations import T0, connected, lost
 from tests.support.fakes.broken_store import away
 from tests.support.fakes.clock import Clock
@@ -20,7 +22,7 @@ from tests.support.until import until
 from zkdash.alerts import muting
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState, new_delivery
 from zkdash.alerts.hook_retries import Run, Situation, apply_failed_run, decide_run
-from zkdash.alerts.hook_situations import read_situation
+from zkdash.alerts.hook_situations import _continues, read_situation
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.command import CommandSettings
@@ -376,3 +378,11 @@ async def test_alert_that_a_lasting_one_has_replaced_is_not_marked_as_resolved(s
     late = [each for each in inbox.messages if [one["id"] for one in each["data"]["incidents"]] == replaced]
     assert late[0]["data"]["kind"] == "firing"
     assert "already_resolved" not in late[0]
+
+
+@pytest.mark.parametrize(("cluster", "goes_on"), [("neighbour", True), ("elsewhere", False)])
+def test_replaced_alert_of_a_removed_path_goes_on_in_that_of_its_ensemble(cluster, goes_on):
+    outage = replace(incident(1, T0, Severity.CRITICAL), rule="no-leader")
+    later = replace(outage, id=2, cluster=cluster, opened_at=T0 + 30_000, follows_flapping=True)
+    lookup = ClusterLookup(log=lambda: always_together("removed", "neighbour"))
+    assert _continues(later, replace(outage, cluster="removed"), lookup) is goes_on

@@ -95,4 +95,7 @@ async def _find_still_firing(
 
 def _continues(later: Incident, replaced: Incident, lookup: ClusterLookup) -> bool:
     is_same_problem = later.rule in list_equivalent_rules(replaced.rule) and later.subject == replaced.subject
-    return later.follows_flapping and is_same_problem and replaced.cluster in lookup.affected_clusters(later)
+    clusters = {replaced.cluster}
+    if replaced.is_shared:  # its own path may have been removed since
+        clusters.update(lookup.list_paths_during(replaced.cluster, replaced.opened_at, later.opened_at))
+    return later.follows_flapping and is_same_problem and not clusters.isdisjoint(lookup.affected_clusters(later))

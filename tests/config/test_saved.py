@@ -578,9 +578,10 @@ def test_removal_needs_the_stamp_also_without_an_old_section(filled):
 def test_removed_cluster_leaves_saved_receivers_but_widens_none_to_all_clusters(home, written):
     home.add("zookeeper:prod", servers="zk1", former_name="old")
     home.add("zookeeper:dev", servers="zk2")
-    for name, clusters in (("both", f"{written}, dev"), ("only", written), ("all", "")):
+    for name, clusters in (("both", f"{written}, dev"), ("only", written), ("all", ""), ("but", f"{written}, !d*")):
         home.save(Edit(f"alert:{name}", {"url": HOOK, "clusters": clusters}, despite_warnings=True))
     home.remove("zookeeper:prod", anyway=True)
 
     saved = home.start().saved.sections
     assert [saved[f"alert:{name}"].get("clusters") for name in ("both", "only", "all")] == ["dev", written, None]
+    assert saved["alert:but"]["clusters"] == f"{written}, !d*"

@@ -381,7 +381,10 @@ def _follow_removal(running: Config, sections: Sections, name: str) -> Iterator[
             yield section, settings
             continue
         heirs = other_paths[:1] if keys_about_servers & settings.keys() else []
-        if remaining := [each for each in names if each not in removed_names] or heirs:
+        remaining = [each for each in names if each not in removed_names]
+        if all(each.startswith("!") for each in remaining):  # alone, exceptions would select all other clusters
+            remaining = heirs
+        if remaining:
             yield section, {**settings, "clusters": ", ".join(remaining)}
         elif not section.startswith(RULE_PREFIXES):
             yield section, settings

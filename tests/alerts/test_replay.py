@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.builders.observations import T0, connected, lost
 from tests.support.builders.planning import silence
-from tests.support.services.past import ALERTING, ALONE, event, to
+from tests.support.services.past import ALERTING, ALONE, Story, event, rule, to
 from zkdash.alerts.planner import plan_messages
 from zkdash.alerts.replay import read_silences_since, replay
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, create_silence
@@ -77,6 +77,20 @@ def test_each_plan_only_gets_the_episodes_of_its_own_clusters():
     given = [call.kwargs["episodes"] for call in plan.call_args_list]
     assert max(map(len, given)) == 1
     assert max(len(episode.page_times) for episodes in given for episode in episodes) == 2  # both pages of a
+
+
+def test_checks_leave_out_the_znodes_that_flapped_long_ago():
+    story = Story(to(on=frozenset({"*"})))
+    condition_counts = []
+    for number in range(12):
+        for change in range(6):  # over eight minutes, so that it flaps only if no change is forgotten too early
+            story.at(number * 1300 + change * 95).see(
+                rule("a", "znode", fires=change % 2 == 0, subject=f"job /{number}")
+            )
+        condition_counts.append(len(story.past.tracker.conditions))
+
+    assert sum(alert.came_and_went for alert in story.at(5 * HOUR_S).past.incidents.values()) == 12
+    assert max(condition_counts) <= 2
 
 
 async def test_silences_of_a_period_include_those_that_were_ended_in_it(store):

@@ -160,6 +160,8 @@ class ReplayEngine:
         self._rate_limits_by_route: dict[str, RouteRateLimits] = {}
         self._episodes_by_route = {name: _RouteEpisodes() for name in self._routes_by_name}
         self._flap_changes = alerting.flap_changes
+        self._flap_window_ms = round(alerting.flap_within_s * 1000)
+        self._forget_at = 0
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
         self._cluster_lookup = ClusterLookup(
@@ -197,6 +199,18 @@ class ReplayEngine:
         self._collect_changed_conditions()
         self._collect_changed_incidents()
         self._plan_routes(self._routes_by_name.keys())
+        if self.at >= self._forget_at:
+            self._forget_past_conditions()
+
+    def _forget_past_conditions(self) -> None:
+        """Each check goes through all conditions, and every server or znode that has ever flapped would leave one."""
+        window_start = self.at - self._flap_window_ms
+        self.tracker.conditions = {
+            key: condition
+            for key, condition in self.tracker.conditions.items()
+            if condition.is_true or condition.has_scheduled_check or max(condition.changes, default=0) > window_start
+        }
+        self._forget_at = self.at + self._flap_window_ms
 
     def _find_next_check_time(self) -> int | None:
         check_times = [notification.next_at for notification in self._open_notifications_by_id.values()]

@@ -126,7 +126,10 @@ async def _read_records(alerts: VisibleAlerts, ids: Sequence[int], now: int) -> 
 
 
 def _find_acknowledged(group: IncidentGroup) -> Incident | None:
-    acknowledged = [alert for alert in group.incidents if alert.is_acknowledged]
+    """Whoever has acknowledged a warning knows nothing of the outage or the critical alert that followed."""
+    worst = [alert for alert in group.incidents if alert.has_impact]
+    worst = worst or [alert for alert in group.incidents if alert.severity is group.first.severity]
+    acknowledged = [alert for alert in worst if alert.is_acknowledged]
     return min(acknowledged, key=lambda alert: alert.acknowledged_at or 0, default=None)
 
 

@@ -11,8 +11,10 @@ from typing import TypeVar
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, DeliveryState, Notification
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, Severity
 from zkdash.common.priority import in_slices
+from zkdash.config.alerts import AlertingConfig
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types
 from zkdash.store import Store, schema
@@ -24,6 +26,7 @@ from zkdash.store.fallback import FallbackStore
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import execute_batch, fetch
+from zkdash.store.relapses import select_relapse_counts
 from zkdash.store.rows import Row, from_row
 
 
@@ -71,11 +74,13 @@ class AlikeIncidents:
     """A `number` of incidents, and the `routes` that accepted a message about each.
 
     The `model` stands for all of them. It has no texts, and a subject only if it's that of a znode rule.
+    An incident that had `relapses` in the period is counted alone, and the model has its id.
     """
 
     model: Incident
     routes: frozenset[str]
     number: int
+    relapses: int
 
 
 _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
@@ -125,23 +130,42 @@ class AlertQueries:
         rows.sort(key=lambda row: (open_first and row["resolved_at"] is None, row["id"]), reverse=True)
         return [_assign_to_matching_cluster(from_row(Incident, row), filters, self.names) for row in rows[:limit]]
 
-    async def count_fired(self, since: int, within: Collection[str] | None) -> Counter[tuple[str, str]]:
-        """Count the incidents that have opened since then, by rule and by the name of their znode rule, if any."""
-        sharing = self._describe_sharing()
-        return await self._store.read(incident_rows.count_opened_since, since, within, sharing, ZNODE_RULE)
+    async def count_fired(
+        self, since: int, *, within: Collection[str] | None, alerting: AlertingConfig
+    ) -> Counter[tuple[str, str]]:
+        """Count the new incidents and the relapses since then, by rule and by the name of their znode rule, if any."""
+        return await self._store.read(
+            incident_rows.count_fired,
+            since=since,
+            relapses=select_relapse_counts(since=since, until=None, now=now_ms(), alerting=alerting),
+            within=within,
+            sharing=self._describe_sharing(),
+            named_rule=ZNODE_RULE,
+        )
 
     async def count_alike(
-        self, since: int, until: int | None, *, within: Collection[str] | None, split_at: int
+        self,
+        since: int,
+        until: int | None,
+        *,
+        within: Collection[str] | None,
+        with_whole_subjects: Collection[str],
+        alerting: AlertingConfig,
+        split_at: int,
     ) -> list[AlikeIncidents]:
         """Count the incidents that were open in a period (UTC ms). No count spans `since` or `split_at`."""
+        log = self.names.log()
         rows = await self._store.read(
             incident_rows.count_alike,
             since=since,
             until=until,
+            relapses=select_relapse_counts(since=since, until=until, now=now_ms(), alerting=alerting),
             within=within,
             sharing=self._describe_sharing(),
             named_rule=ZNODE_RULE,
-            with_neighbours=self.names.log().list_with_neighbours(),
+            with_whole_subjects=with_whole_subjects,
+            with_neighbours=log.list_with_neighbours(),
+            neighbours_changed_at=log.find_last_change_of_neighbours(),
             split_at=split_at,
         )
         return [_to_alike_incidents(row) async for row in in_slices(rows)]
@@ -302,7 +326,7 @@ def _to_alike_incidents(row: Row) -> AlikeIncidents:
         resolved_at=row["resolved_at"],
         all_paths=row["all_paths"],
     )
-    return AlikeIncidents(model, frozenset(row["routes"].splitlines()), row["number"])
+    return AlikeIncidents(model, frozenset(row["routes"].splitlines()), row["number"], row["relapses"])
 
 
 def _group_mutes(incident_ids: Iterable[int], rows: Iterable[Row], now: int) -> dict[int, list[SilencedIncident]]:

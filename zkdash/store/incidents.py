@@ -12,6 +12,7 @@ from sqlalchemy import (
     BigInteger,
     BindParameter,
     Select,
+    Subquery,
     and_,
     bindparam,
     case,
@@ -35,6 +36,7 @@ from zkdash.store.deliveries import (
 )
 from zkdash.store.periods import ClusterPeriod, SharedRows, find_overlapping, is_shared
 from zkdash.store.queries import (
+    FirstWord,
     Upsert,
     delete_first,
     execute_batch,
@@ -299,26 +301,35 @@ class Sharing:
         shared_rows = self.find_shared_rows(clusters)
         if not sibling_clusters and not shared_rows:
             return is_own
-        is_about_servers = incidents.c.rule.not_in(self.single_cluster_rules) | incidents.c.all_paths
         is_of_sibling = IS_OPEN & incidents.c.cluster.in_(sibling_clusters)
         was_of_sibling = ~IS_OPEN & is_shared(shared_rows, start=incidents.c.opened_at, end=incidents.c.resolved_at)
-        return is_own | (is_about_servers & (is_of_sibling | was_of_sibling))
+        return is_own | (self.is_about_servers() & (is_of_sibling | was_of_sibling))
+
+    def is_about_servers(self) -> ColumnElement[bool]:
+        return incidents.c.rule.not_in(self.single_cluster_rules) | incidents.c.all_paths
 
 
-async def count_opened_since(
-    connection: Connection, since: int, within: Collection[str] | None, sharing: Sharing, named_rule: str
+async def count_fired(
+    connection: Connection,
+    *,
+    since: int,
+    relapses: Subquery,
+    within: Collection[str] | None,
+    sharing: Sharing,
+    named_rule: str,
 ) -> Counter[tuple[str, str]]:
-    """Count incidents by rule and name. Only `named_rule` has names: the first word of its subjects."""
-    subject = case((incidents.c.rule == named_rule, incidents.c.subject), else_="").label("name")
-    is_recent = incidents.c.id.in_(select_incident_ids_since(since)) & (incidents.c.opened_at >= since)
-    query = select(incidents.c.rule, subject, func.count()).where(is_recent).group_by(incidents.c.rule, "name")
+    """Count new incidents and `relapses` by rule and name. Only `named_rule` has names: its subjects' first words."""
+    name = case((incidents.c.rule == named_rule, FirstWord(incidents.c.subject)), else_="").label("name")
+    times_fired = case((incidents.c.opened_at >= since, 1), else_=0) + func.coalesce(relapses.c.number, 0)
+    query = (
+        select(incidents.c.rule, name, func.sum(times_fired).label("times_fired"))
+        .outerjoin_from(incidents, relapses, relapses.c.incident_id == incidents.c.id)
+        .where(incidents.c.id.in_(select_incident_ids_since(since)))
+        .group_by(incidents.c.rule, "name")
+    )
     if within is not None:
         query = query.where(sharing.affects_any(within))
-
-    counts = Counter[tuple[str, str]]()
-    for rule, text, number in await connection.execute(query):
-        counts[rule, text.partition(" ")[0]] += number
-    return counts
+    return Counter({(rule, name): int(number) for rule, name, number in await connection.execute(query)})
 
 
 async def count_alike(
@@ -326,17 +337,21 @@ async def count_alike(
     *,
     since: int,
     until: int | None,
+    relapses: Subquery,
     within: Collection[str] | None,
     sharing: Sharing,
     named_rule: str,
+    with_whole_subjects: Collection[str],
     with_neighbours: Collection[str],
+    neighbours_changed_at: int,
     split_at: int,
 ) -> list[Row]:
     """Count the incidents that were open in a period (UTC ms), in groups that differ in little but their times.
 
     Each row has their `number`, their earliest times, and the `routes` that accepted a message, one in each line.
-    No group has incidents from both before and after `since`, or `split_at`. Those of clusters `with_neighbours` stay
-    apart, because their times decide which clusters they affect.
+    Only `named_rule` has a subject, which is cut after the name, except in the clusters `with_whole_subjects`.
+    No group has incidents from both before and after `since`, or `split_at`. An incident with `relapses` stays apart.
+    So does one whose times decide which of the clusters `with_neighbours` it affects, or who may see its routes.
     """
     accepting_routes = (
         select(func.aggregate_strings(deliveries.c.route, "\n"))
@@ -344,16 +359,26 @@ async def count_alike(
         .where(delivery_incidents.c.incident_id == incidents.c.id, deliveries.c.sent_at.is_not(None))
         .scalar_subquery()
     )
+    subject = case(
+        (incidents.c.rule != named_rule, ""),
+        (incidents.c.cluster.in_(with_whole_subjects), incidents.c.subject),
+        else_=FirstWord(incidents.c.subject),
+    )
+    depends_on_times = incidents.c.cluster.in_(with_neighbours) & (incidents.c.opened_at < neighbours_changed_at)
+    if within is None:
+        depends_on_times &= sharing.is_about_servers()
     keys = [
         *incidents.c["cluster", "rule", "severity", "all_paths"],
-        case((incidents.c.rule == named_rule, incidents.c.subject), else_="").label("subject"),
+        subject.label("subject"),
         func.coalesce(accepting_routes, "").label("routes"),
         IS_OPEN.label("is_open"),
         (incidents.c.opened_at < since).label("is_earlier"),
         (incidents.c.opened_at < split_at).label("is_old"),
-        case((incidents.c.cluster.in_(with_neighbours), incidents.c.id), else_=0).label("id"),
+        func.coalesce(relapses.c.number, 0).label("relapses"),
+        case((depends_on_times | relapses.c.number.is_not(None), incidents.c.id), else_=0).label("id"),
     ]
     matching = select(*keys, incidents.c.opened_at, incidents.c.resolved_at)
+    matching = matching.outerjoin_from(incidents, relapses, relapses.c.incident_id == incidents.c.id)
     matching = matching.where(incidents.c.id.in_(select_incident_ids_since(since)))
     if until is not None:
         matching = matching.where(incidents.c.opened_at < until)
@@ -364,11 +389,6 @@ async def count_alike(
     groups = [rows.c[key.name] for key in keys]
     times = [func.min(rows.c[name]).label(name) for name in ("opened_at", "resolved_at")]
     return await fetch(connection, select(*groups, *times, func.count().label("number")).group_by(*groups))
-
-
-def _has_name(name: str) -> ColumnElement[bool]:
-    """In SQLite, LIKE would ignore case."""
-    return func.substr(incidents.c.subject + " ", 1, len(name) + 1) == f"{name} "
 
 
 async def find_page(
@@ -382,7 +402,9 @@ async def find_page(
     """Return the incidents that match the filter, newest first. With `open_first`, open ones come first."""
     query = select(incidents)
     if filters.rules or filters.named_rules:
-        named = [(incidents.c.rule == rule) & _has_name(name) for rule, name in filters.named_rules]
+        named = [
+            (incidents.c.rule == rule) & (FirstWord(incidents.c.subject) == name) for rule, name in filters.named_rules
+        ]
         query = query.where(or_(incidents.c.rule.in_(filters.rules), *named))
     if filters.severities:
         query = query.where(incidents.c.severity.in_([str(severity) for severity in filters.severities]))

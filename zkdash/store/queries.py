@@ -263,6 +263,21 @@ def _compile_item_at(element: ItemAt, compiler: SQLCompiler, **options: Any) -> 
     return f"json_extract({array}, '$[{index}]')" if compiler.dialect.name == "sqlite" else f"{array}::json ->> {index}"
 
 
+class FirstWord(FunctionElement[str]):
+    """The text of a column up to its first space."""
+
+    type = Text()
+    inherit_cache = True
+
+
+@compiles(FirstWord)
+def _compile_first_word(element: FirstWord, compiler: SQLCompiler, **options: Any) -> str:
+    text = compiler.process(element.clauses, **options)
+    if compiler.dialect.name == "sqlite":
+        return f"substr({text}, 1, instr({text} || ' ', ' ') - 1)"
+    return f"split_part({text}, ' ', 1)"
+
+
 def collect_numbers(number: ColumnElement[int], only: ColumnElement[bool] | None = None) -> ColumnElement[str]:
     """Aggregate integers into a text for `parse_numbers`, which is ten times as fast as fetching a row for each."""
     numbers = func.aggregate_strings(cast(number, Text), ",")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import random
 import re
+from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any
 import pytest
 from sqlalchemy import delete
 
+from tests.support.builders.flapping import make_failures, store_alerts
 from tests.support.fakes.webhook import receiver, status
 from tests.support.services.alerting import route
 from tests.support.services.stores import ONE_ENGINE
@@ -20,7 +23,7 @@ from tests.support.website.html import Page
 from tests.support.website.people import Door, person
 from tests.support.website.share_links import creating_links_of_edition, share
 from tests.support.website.site import Site, running_site
-from zkdash.access.permissions import Role
+from zkdash.access.permissions import OPERATOR_OF_ALL, Role, restrict_to_team_view
 from zkdash.access.policies import FIFTH_EDITION
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time, now_ms
@@ -28,7 +31,11 @@ from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig
 from zkdash.features.alerts import history
+from zkdash.features.alerts.history_counts import Ranking, read_counts
+from zkdash.features.alerts.history_filter import HistoryFilter, name_rule
 from zkdash.store import incidents, schema
+from zkdash.web.core.time_range import CUSTOM_RANGE, TimelineQuery
+from zkdash.web.core.visibility import Visible
 
 HISTORY = "/alerts/history"
 
@@ -66,8 +73,8 @@ async def add_past(site: Site, cluster: str, rule: str, *days_ago: float, **colu
         await incidents.add(connection, rows)
 
 
-async def fire(site: Site, cluster: str, rule: str) -> None:
-    firing = Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=Severity.WARNING)
+async def fire(site: Site, cluster: str, rule: str, cause: Cause = Cause.FIRING) -> None:
+    firing = Observation(cluster, now_ms(), EventKind.RULE, cause, rule=rule, severity=Severity.WARNING)
     site.platform.events.record(firing)
     await site.settled()
 
@@ -124,6 +131,73 @@ async def test_counts_cover_the_range_with_its_folded_alerts_and_later_pages(sit
     start, end = (format_iso_time(now_ms() - round(days * DAY_MS)) for days in (21, 4.5))
     html = await site.text(f"{HISTORY}?from={start}&to={end}")
     assert (read_headline(html), len(read_column(html, "alert"))) == ("2 alerts", 2)
+
+
+async def test_cluster_with_a_flapping_alert_is_ranked_by_its_relapses(site):
+    for cluster, rule in [("b", "heap")] * 6 + [("zqtwin", "heap"), ("zqtwin", "slow")] * 2:
+        await fire(site, cluster, rule)
+        await fire(site, cluster, rule, Cause.RESOLVED)
+
+    html = await site.text(f"{HISTORY}?rule=heap&rule=slow")
+
+    assert [row.split()[:2] for row in read_ranking(html, "clusters")] == [["b", "6"], ["zqtwin", "4"]]
+    assert read_headline(html) == "10 alerts"
+    assert "Includes 3 relapses" in Page(html).line
+    assert sum("3 relapses" in cell for cell in read_column(html, "alert")) == 1
+    assert "Fired 8 in 30 d" in Page(await site.text("/alerts/rules")).line
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_counts_equal_the_number_of_failures(site, seed):
+    chance = random.Random(seed)
+    start = (now_ms() - DAY_MS) // MINUTE_MS * MINUTE_MS
+    failures = make_failures(chance, start, minutes=120)
+    stored = await store_alerts(site.platform.store, failures)
+    assert len(stored) < 0.8 * sum(len(failure.rules) for failure in failures)  # many were flapping
+
+    for first, last in [(0, 600), *(sorted(chance.sample(range(120), 2)) for _ in range(5))]:
+        since, until = start + first * MINUTE_MS, start + last * MINUTE_MS
+        fired = [(each.cluster, rule) for each in failures if since <= each.at < until for rule in each.rules]
+        wanted = HistoryFilter(period=TimelineQuery(CUSTOM_RANGE, since, until))
+        alerts = Visible(site.platform, OPERATOR_OF_ALL).alerts
+
+        counts = await read_counts(alerts, wanted, now=now_ms(), deliveries_since=0, only_matching=False)
+
+        assert counts.total == len(fired)
+        assert to_numbers(counts.clusters) == Counter(cluster for cluster, _ in fired)
+        assert to_numbers(counts.rules) == Counter(rule for _, rule in fired)
+        on_rules = {":".join(filter(None, key)): number for key, number in (await alerts.count_fired(since)).items()}
+        assert Counter(on_rules) == Counter(rule for each in failures if since <= each.at for rule in each.rules)
+
+
+def to_numbers(ranking: Ranking) -> dict[str, int]:
+    return {name: tally.alerts for name, tally in {**ranking.top, **ranking.folded}.items()}
+
+
+@pytest.mark.parametrize("clusters", [("*",), ("b",)])
+async def test_database_counts_the_alerts_about_different_znodes_together(site, clusters):
+    site.platform.clusters.paths = ["b", "zqtwin"]
+    for subject in ("job /jobs/1", "job /jobs/a b", "job", "jobs /jobs/1"):
+        await add_past(site, "b", "znode", 1, subject=subject)
+
+    counted = await Visible(site.platform, person(Role.VIEWER, clusters).permissions).alerts.count_alike(
+        0, None, split_at=0
+    )
+
+    assert {each.model.subject: each.number for each in counted} == {"job": 3, "jobs": 1}
+
+
+@ONE_ENGINE
+async def test_team_view_counts_only_its_own_znodes_under_the_name_of_their_rule(site):
+    rule = ZnodeRuleConfig("job", path="/jobs/*", clusters=("a",), condition=ZnodeCondition("missing"))
+    site.platform.config = replace(site.platform.config, znode_rules=(rule,))
+    for subject in ("job /jobs/ours", "job /jobs/theirs"):
+        await add_past(site, "a", "znode", 1, subject=subject)
+    team = restrict_to_team_view(OPERATOR_OF_ALL, 1, ["a"], ["/jobs/ours"])
+
+    counted = await Visible(site.platform, team).alerts.count_alike(0, None, split_at=0)
+
+    assert {name_rule(each.model): each.number for each in counted} == {"znode:job": 1, "znode": 1}
 
 
 @ONE_ENGINE
@@ -234,6 +308,30 @@ async def test_line_says_who_accepted_a_message_and_who_acknowledged(site):
     assert read_ranking(html, "clusters") == ["a 1 1", "b 2 –", "c 1 –"]
     assert read_column(html, "notified")[2:] == ["Nobody", "Nobody"]
     assert [text.partition(" after ")[0] for text in read_column(html, "acknowledged")] == ["", "Ada", "", ""]
+
+
+@ONE_ENGINE
+@pytest.mark.parametrize(
+    ("worst", "acknowledged_by", "shown"),
+    [
+        ("lost", {"suspended": "Ada"}, ""),
+        ("lost", {"suspended": "Ada", "lost": "Bob"}, "Bob"),
+        ("lost", {"quorum-at-risk": "Ada"}, ""),
+        ("quorum-at-risk", {"suspended": "Ada"}, ""),
+        ("server-down", {"suspended": "Ada"}, "Ada"),
+    ],
+)
+async def test_line_is_only_acknowledged_if_one_of_its_worst_alerts_was(site, worst, acknowledged_by, shown):
+    for rule in dict.fromkeys([*acknowledged_by, worst]):
+        severity = "critical" if rule in ("lost", "quorum-at-risk") else "warning"
+        by = acknowledged_by.get(rule, "")
+        await add_past(
+            site, "b", rule, 1, severity=severity, acknowledged_at=now_ms() if by else None, acknowledged_by=by
+        )
+
+    cells = read_column(await site.text(HISTORY), "acknowledged")
+
+    assert [text.partition(" after ")[0] for text in cells] == [shown]
 
 
 async def test_filtered_line_names_the_receiver_of_a_related_alert(site):

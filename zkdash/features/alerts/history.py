@@ -62,6 +62,7 @@ async def show_history(request: web.Request) -> web.Response:
         "alerts/_history_row.html",
         label=visible.clusters.label,
         policy=visible.policy,
+        relapses=counts.relapses if counts else {},
         may_hide_routes=may_hide_routes(visible),
     )
     return render(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.alerts.queries import AlikeIncidents
 from zkdash.common.priority import in_slices
@@ -16,7 +16,10 @@ _UNFOLDED_ROWS = 4
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """Of `unknown` alerts, the deliveries have been deleted, so more than `notified` may have reached a receiver."""
+    """`alerts` includes relapses. The other two count a flapping alert once, when it opens.
+
+    Of `unknown` alerts, the deliveries have been deleted, so more than `notified` may have reached a receiver.
+    """
 
     alerts: int = 0
     notified: int = 0
@@ -35,12 +38,14 @@ class Ranking:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryCounts:
-    """The alerts that fired in the range. Each ranking follows all filters but its own."""
+    """The alerts that fired in the range, and the relapses in it. Each ranking follows all filters but its own."""
 
     total: int
     matching: int
     earlier: int
-    """The matching alerts that fired before the range and lasted into it. They are listed, but in no other count."""
+    """The matching alerts that fired before the range and lasted into it. They are listed, but only relapses count."""
+    relapses: Mapping[int, int]
+    """Those of the matching alerts that had any, by id."""
     rules: Ranking
     clusters: Ranking
     rule_choices: Sequence[str]
@@ -55,6 +60,7 @@ async def read_counts(
     counted = await alerts.count_alike(since, wanted.period.end, split_at=deliveries_since)
 
     total = matching = earlier = 0
+    relapses: dict[int, int] = {}
     by_rule: dict[str, list[AlikeIncidents]] = defaultdict(list)
     by_cluster: dict[str, list[AlikeIncidents]] = defaultdict(list)
     rule_choices = set(wanted.rules)
@@ -72,10 +78,14 @@ async def read_counts(
         cluster_choices.update(clusters)
         if each.model.opened_at < since:
             earlier += each.number if is_matching else 0
-            continue
+            if not each.relapses:
+                continue
+            each = replace(each, number=0)
 
-        total += each.number
-        matching += each.number if is_matching else 0
+        total += each.number + each.relapses
+        matching += each.number + each.relapses if is_matching else 0
+        if is_matching and each.relapses:
+            relapses[each.model.id] = each.relapses
         if is_in_rules:
             by_rule[name_rule(each.model)].append(each)
         if is_in_clusters:
@@ -86,6 +96,7 @@ async def read_counts(
         total=total,
         matching=matching,
         earlier=earlier,
+        relapses=relapses,
         rules=await _rank(by_rule, chosen=wanted.rules, order=wanted.order, deliveries_since=deliveries_since),
         clusters=await _rank(by_cluster, chosen=wanted.clusters, order=wanted.order, deliveries_since=deliveries_since),
         rule_choices=sorted(rule_choices),
@@ -125,7 +136,7 @@ async def _rank(
 def _add_up(counted: Iterable[AlikeIncidents], deliveries_since: int) -> Tally:
     alerts = notified = unknown = 0
     for each in counted:
-        alerts += each.number
+        alerts += each.number + each.relapses
         if each.routes:
             notified += each.number
         elif each.model.opened_at < deliveries_since:

@@ -14,7 +14,7 @@ _FROM_FIRST_WILDCARD = re.compile(r"/[^/]*[*?\[].*")
 
 def is_of_other_team(dashboard: Dashboard, permissions: Permissions, cluster: str, subject: str) -> bool:
     """Return whether a subject such as "kafka /prod" is outside the paths of a team view that has some."""
-    if permissions.team_view is None or not permissions.paths(cluster) or permissions.sees(cluster, "/"):
+    if not is_shared_with_other_teams(permissions, cluster):
         return False
 
     for status in dashboard.apps.latest(cluster).statuses:
@@ -26,6 +26,11 @@ def is_of_other_team(dashboard: Dashboard, permissions: Permissions, cluster: st
     rule_paths = [rule.path for rule in dashboard.config.znode_rules if rule.name == name]
     roots = (_FROM_FIRST_WILDCARD.sub("", each) for each in ([path] if path.startswith("/") else rule_paths))
     return not any(root.strip("/") and permissions.sees_name(cluster, root) for root in roots)
+
+
+def is_shared_with_other_teams(permissions: Permissions, cluster: str) -> bool:
+    """Return whether these are the permissions of a team view that only has some paths of a cluster."""
+    return permissions.team_view is not None and bool(permissions.paths(cluster)) and not permissions.sees(cluster, "/")
 
 
 def _shares_znodes(application: Application, permissions: Permissions, cluster: str) -> bool:

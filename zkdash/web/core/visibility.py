@@ -36,6 +36,7 @@ from zkdash.store.outages import OutageFilter
 from zkdash.store.periods import FOREVER, ClusterPeriod
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
+from zkdash.web.core.other_teams import is_shared_with_other_teams
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import DETAILS_HIDDEN, Reader, find_routes_of_clusters
@@ -447,11 +448,20 @@ class VisibleAlerts:
 
     async def count_fired(self, since: int) -> Mapping[tuple[str, str], int]:
         """Like `AlertQueries.count_fired`. The names of znode rules aren't for everybody."""
-        return await self._alerts.count_fired(since, self.within)
+        return await self._alerts.count_fired(since, within=self.within, alerting=self._dashboard.config.alerting)
 
     async def count_alike(self, since: int, until: int | None, *, split_at: int) -> list[AlikeIncidents]:
         """Like `AlertQueries.count_alike`, with only the routes and subjects that the user can see."""
-        counts = await self._alerts.count_alike(since, until, within=self.within, split_at=split_at)
+        # In a cluster that teams share, the znode decides whether the name of its rule may be seen.
+        shared = [name for name in self._clusters.names() if is_shared_with_other_teams(self._permissions, name)]
+        counts = await self._alerts.count_alike(
+            since,
+            until,
+            within=self.within,
+            with_whole_subjects=shared,
+            alerting=self._dashboard.config.alerting,
+            split_at=split_at,
+        )
         if self._sees_everything and self.reader.policy.receivers:
             return counts
 
@@ -459,7 +469,7 @@ class VisibleAlerts:
         async for each in in_slices(counts):
             if model := self.to_visible_incident(each.model):
                 routes = frozenset(route for route in each.routes if self.reader.sees_route(route, [model]))
-                visible_counts.append(AlikeIncidents(model, routes, each.number))
+                visible_counts.append(replace(each, model=model, routes=routes))
         return visible_counts
 
     async def notifications(self, incident_ids: Collection[int]) -> dict[int, list[Notification]]:

@@ -69,6 +69,7 @@ RATIOS = (
     Ratio("charts_page", "CPU", "zkdash, 30d", "one cluster, 30d", goal=5),
     Ratio("outage_page", "CPU", "zkdash", "summary", goal=2),
     Ratio("history_page", "CPU", "zkdash", "77b7a0d8", goal=1.5),
+    Ratio("history_page", "CPU", "zkdash, 100,000 znodes", "one znode", goal=1.5),
     Ratio("search", "end", "zkdash", "kazoo"),
     Ratio("bulk_reads", "server's CPU", "zkdash, search by data", "kazoo, all data"),
     Ratio("snapshots", "CPU", "zkdash", "SnapshotRecursiveSummary", goal=0.8),

@@ -5,7 +5,7 @@ A flapping alert stays open, so only the events show its relapses. They are read
 
 from typing import Any
 
-from sqlalchemy import BigInteger, Boolean, Select, Subquery, case, cast, func, null, select, true, tuple_, union_all
+from sqlalchemy import BigInteger, Select, Subquery, case, cast, func, null, select, true, tuple_, union_all
 from sqlalchemy.sql import ColumnElement
 
 from zkdash.common.events import Cause, EventKind, State
@@ -21,19 +21,24 @@ _MAX_CALM_MS = 86_400_000
 
 def select_relapse_counts(*, since: int, until: int | None, now: int, alerting: AlertingConfig) -> Subquery:
     """Select the `incident_id` and the `number` of relapses of each alert that had any in a period (UTC ms)."""
-    changes = _select_changes(since - _MAX_CALM_MS, until, now, alerting).cte("changes")
+    changes = _select_changes(since - _MAX_CALM_MS, until, now, alerting).cte("changes").prefix_with("MATERIALIZED")
     firing_keys = select(changes.c["cluster", "rule", "subject"]).where(changes.c.is_true)
     log = union_all(select(changes), _select_openings(since, firing_keys)).subquery()
 
-    in_order: dict[str, Any] = {"partition_by": list(log.c["cluster", "rule", "subject"]), "order_by": log.c.event_id}
+    def find_last(column: ColumnElement[int]) -> ColumnElement[int]:
+        """All have the same window, so that the database needs only one pass."""
+        key = list(log.c["cluster", "rule", "subject"])
+        return func.max(column).over(partition_by=key, order_by=log.c.event_id, rows=(None, -1))
+
     steps = select(
         *log.c["rule", "at", "is_true", "opened_id"],
-        func.lag(log.c.is_true, type_=Boolean).over(**in_order).label("was_true"),
-        func.max(log.c.opened_id).over(**in_order).label("incident_id"),
+        find_last(log.c.opened_id).label("incident_id"),
+        find_last(case((log.c.is_true, log.c.event_id))).label("last_true_id"),
+        find_last(case((~log.c.is_true, log.c.event_id))).label("last_false_id"),
     ).subquery()
 
     # A rule also has events while it keeps firing. A session is neither suspended nor replaced twice in a row.
-    was_clear = ~steps.c.was_true | steps.c.rule.in_((_SUSPENDED, _SESSION_REPLACED))
+    was_clear = (steps.c.last_false_id > steps.c.last_true_id) | steps.c.rule.in_((_SUSPENDED, _SESSION_REPLACED))
     was_open = incidents.c.resolved_at.is_(None) | (steps.c.at <= incidents.c.resolved_at)
     return (
         select(steps.c.incident_id, func.count().label("number"))

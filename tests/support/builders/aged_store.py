@@ -59,6 +59,9 @@ class Age:
     flapping_server_days: int = 0
     """For so long, until now, a follower of one cluster has been down for one minute of every three."""
     failing_receiver_days: int = 3
+    znode_alerts: int = 0
+    """A znode rule of the first cluster has fired so often, every second until now, for `znodes` in turn."""
+    znodes: int = 1
     has_metrics: bool = True
     metrics_every: int = 10
     """One of so many clusters has metrics of three servers."""
@@ -87,6 +90,7 @@ class _Past:
     def build_rows(self) -> dict[sa.Table, list[Row]]:
         for (minutes_ago, number), episode in sorted(self._plan().items(), reverse=True):
             episode(name_cluster(number), self.age.address_of(number), self.end - minutes_ago * MINUTE_MS)
+        self._add_znode_alerts()
 
         progress = {"last_event_id": len(self.rows[schema.events]), "revision": 1}
         progress["last_alert_id"] = len(self.rows[schema.incidents])
@@ -299,6 +303,17 @@ class _Past:
         matchers = {"clusters": [cluster], "rules": [], "severities": [], "labels": [], "subjects": []}
         times = {"created_at": at, "starts_at": at, "ends_at": at + MINUTE_MS}
         self._add(schema.silences, matchers=json.dumps(matchers), reason="kernels", author="Ann", source="api", **times)
+
+    def _add_znode_alerts(self) -> None:
+        for number in range(self.age.znode_alerts):
+            at = self.end - (self.age.znode_alerts - number) * 1000
+            subject = f"jobs /jobs/{number % self.age.znodes}"
+            about = {"cluster": name_cluster(0), "rule": "znode", "subject": subject, "severity": "warning"}
+            firing = self._add_event(kind="rule", cause="firing", at=at, **about)
+            resolution = self._add_event(kind="rule", cause="resolved", at=at + 500, **about)
+            times = {"opened_at": at, "last_seen_at": resolution["at"], "resolved_at": resolution["at"]}
+            event_ids = {"opened_event_id": firing["id"], "resolved_event_id": resolution["id"]}
+            self._add(schema.incidents, cause="firing", **about, **times, **event_ids)
 
     def _add_flapping_server(self) -> None:
         since = self.end - min(self.age.flapping_server_days, self.age.days) * DAY_MS

@@ -1,8 +1,8 @@
 """*Alert history* with 200 clusters and a store of 401 days, beside commit 77b7a0d8, which had no range or rankings.
 
 That commit is taken from Git, and runs at the same time on a copy of the store. It lists the newest 100 alerts of
-all time. Each figure is the average of 10 requests. The last two rows are for one cluster with 100,000 alerts of a
-znode rule, which are each about another znode, or all about the same one.
+all time. Each figure is the average of 10 requests. The last two rows average 3 requests. They are for one cluster
+with 100,000 alerts of a znode rule, which are each about another znode, or all about the same one.
 """
 
 from __future__ import annotations
@@ -41,5 +41,5 @@ def measure_znode_alerts(fleet: Fleet, runs: int) -> Measured:
         for name, znodes in {"zkdash, 100,000 znodes": ZNODE_ALERTS, "one znode": 1}.items():
             store_url = Sqlite().create_store(fleet.folder)
             fill_stores([store_url], Age(1, days=2, znode_alerts=ZNODE_ALERTS, znodes=znodes, has_metrics=False))
-            ways[name] = partial(ask, stack.enter_context(fleet.watch(store_url, 1)), PAGE)
+            ways[name] = partial(ask, stack.enter_context(fleet.watch(store_url, 1)), PAGE, requests=3)
         return alternate(ways, runs)

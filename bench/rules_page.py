@@ -24,11 +24,11 @@ def build_config(hook_url: str) -> str:
     return "".join([*routes, *limits])
 
 
-def ask(dash: ZkDash, path: str) -> Figures:
+def ask(dash: ZkDash, path: str, requests: int = REQUESTS) -> Figures:
     with timed(dash.process) as figures:
-        for _ in range(REQUESTS):
+        for _ in range(requests):
             assert request(dash, path)[0] == 200, path
-    return {name: ms / REQUESTS for name, ms in figures.items()}
+    return {name: ms / requests for name, ms in figures.items()}
 
 
 def measure(runs: int) -> Measured:

@@ -143,7 +143,7 @@ async def test_cluster_with_a_flapping_alert_is_ranked_by_its_relapses(site):
     assert [row.split()[:2] for row in read_ranking(html, "clusters")] == [["b", "6"], ["zqtwin", "4"]]
     assert read_headline(html) == "10 alerts"
     assert "Includes 3 relapses" in Page(html).line
-    assert sum("3 relapses" in cell for cell in read_column(html, "alert")) == 1
+    assert sum("3 relapses" in cell for cell in read_column(html, "duration")) == 1
     assert "Fired 8 in 30 d" in Page(await site.text("/alerts/rules")).line
 
 

@@ -55,14 +55,18 @@ async def show_history(request: web.Request) -> web.Response:
     alerts, has_more = await _read_page(visible, wanted, now)
     lacks_related = bool(wanted.rules or wanted.severities or wanted.state)
     rows = await read_history_rows(
-        visible, alerts, lacks_related=lacks_related, now=now, deliveries_since=deliveries_since
+        visible,
+        alerts,
+        lacks_related=lacks_related,
+        relapses=counts.relapses if counts else {},
+        now=now,
+        deliveries_since=deliveries_since,
     )
     render_row = partial(
         fragment,
         "alerts/_history_row.html",
         label=visible.clusters.label,
         policy=visible.policy,
-        relapses=counts.relapses if counts else {},
         may_hide_routes=may_hide_routes(visible),
     )
     return render(

@@ -47,6 +47,8 @@ class HistoryRow:
     finding: Incident
     notified: Notified
     acknowledged: Incident | None
+    relapses: int
+    """Of the alert that had the most in the range. Related alerts flap together, so they aren't added up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +62,13 @@ class _Records:
 
 
 async def read_history_rows(
-    visible: Visible, alerts: Sequence[Incident], *, lacks_related: bool, now: int, deliveries_since: int
+    visible: Visible,
+    alerts: Sequence[Incident],
+    *,
+    lacks_related: bool,
+    relapses: Mapping[int, int],
+    now: int,
+    deliveries_since: int,
 ) -> list[HistoryRow]:
     """Return a row for each problem, by its start, newest first. Raises StoreUnavailable.
 
@@ -91,6 +99,7 @@ async def read_history_rows(
                 finding=replace(problem.head, reason=finding),
                 notified=notified,
                 acknowledged=_find_acknowledged(group) if shows_acknowledgement else None,
+                relapses=max(relapses.get(alert.id, 0) for alert in group.incidents),
             )
         )
     return rows

@@ -22,7 +22,7 @@ _MAX_CALM_MS = 86_400_000
 def select_relapse_counts(*, since: int, until: int | None, now: int, alerting: AlertingConfig) -> Subquery:
     """Select the `incident_id` and the `number` of relapses of each alert that had any in a period (UTC ms)."""
     changes = _select_changes(since - _MAX_CALM_MS, until, now, alerting).cte("changes").prefix_with("MATERIALIZED")
-    firing_keys = select(changes.c["cluster", "rule", "subject"]).where(changes.c.is_true)
+    firing_keys = select(*changes.c["cluster", "rule", "subject"]).where(changes.c.is_true)
     log = union_all(select(changes), _select_openings(since, firing_keys)).subquery()
 
     def find_last(column: ColumnElement[int]) -> ColumnElement[int]:
@@ -49,7 +49,7 @@ def select_relapse_counts(*, since: int, until: int | None, now: int, alerting: 
     )
 
 
-def _select_changes(since: int, until: int | None, now: int, alerting: AlertingConfig) -> Select[Any]:
+def _select_changes(since: int, until: int | None, now: int, alerting: AlertingConfig) -> Select[*tuple[Any, ...]]:
     """Select the events that make a rule's condition true or false, without most of those of ordinary alerts."""
     is_of_rule = events.c.kind == EventKind.RULE.value
     is_connection = events.c.to_state == State.CONNECTED.value
@@ -98,7 +98,7 @@ def _lasted(duration_ms: int, now: int) -> ColumnElement[bool]:
     return (events.c.at <= now - duration_ms) & ~early_ends.exists()
 
 
-def _select_openings(since: int, keys: Select[Any]) -> Select[Any]:
+def _select_openings(since: int, keys: Select[*tuple[Any, ...]]) -> Select[*tuple[Any, ...]]:
     """Select the start of each alert with one of these keys, in the columns of `_select_changes`."""
     rule = case((incidents.c.rule.in_(_SAME_AS_LOST), _LOST), else_=incidents.c.rule)
     key = (incidents.c.cluster, rule, incidents.c.subject)

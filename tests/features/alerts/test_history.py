@@ -188,6 +188,16 @@ async def test_database_counts_the_alerts_about_different_znodes_together(site, 
 
 
 @ONE_ENGINE
+async def test_removed_neighbour_only_counts_the_alerts_of_its_time(site):
+    site.platform.clusters.paths = ["b", "zqtwin"]
+    await add_past(site, "b", "heap", 2, 1)
+    site.remove("zqtwin")
+    await add_past(site, "b", "heap", 0)
+
+    assert read_ranking(await site.text(HISTORY), "clusters") == ["b 3 –", "zqtwin 2 –"]
+
+
+@ONE_ENGINE
 async def test_team_view_counts_only_its_own_znodes_under_the_name_of_their_rule(site):
     rule = ZnodeRuleConfig("job", path="/jobs/*", clusters=("a",), condition=ZnodeCondition("missing"))
     site.platform.config = replace(site.platform.config, znode_rules=(rule,))

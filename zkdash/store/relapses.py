@@ -25,28 +25,26 @@ def select_relapse_counts(*, since: int, until: int | None, now: int, alerting: 
     firing_keys = select(*changes.c["cluster", "rule", "subject"]).where(changes.c.is_true)
     log = union_all(select(changes), _select_openings(since, firing_keys)).subquery()
 
-    def find_last(column: ColumnElement[int]) -> ColumnElement[int]:
-        """All have the same window, so that the database needs only one pass."""
-        key = list(log.c["cluster", "rule", "subject"])
-        return func.max(column).over(partition_by=key, order_by=log.c.event_id, rows=(None, -1))
-
+    # A session is neither suspended nor replaced twice in a row, so each of these events follows a recovery.
+    marks_recovery = ~log.c.is_true | log.c.rule.in_((_SUSPENDED, _SESSION_REPLACED))
+    so_far: dict[str, Any] = {"partition_by": list(log.c["cluster", "rule", "subject"]), "order_by": log.c.event_id}
     steps = select(
-        *log.c["rule", "at", "is_true", "opened_id"],
-        find_last(log.c.opened_id).label("incident_id"),
-        find_last(case((log.c.is_true, log.c.event_id))).label("last_true_id"),
-        find_last(case((~log.c.is_true, log.c.event_id))).label("last_false_id"),
+        *log.c["at", "is_true"],
+        func.max(log.c.opened_id).over(**so_far).label("incident_id"),
+        func.max(case((marks_recovery, log.c.event_id))).over(**so_far).label("last_recovery_id"),
     ).subquery()
 
-    # A rule also has events while it keeps firing. A session is neither suspended nor replaced twice in a row.
-    was_clear = (steps.c.last_false_id > steps.c.last_true_id) | steps.c.rule.in_((_SUSPENDED, _SESSION_REPLACED))
+    # A rule also has events while it keeps firing. Only the first after each recovery is a relapse.
     was_open = incidents.c.resolved_at.is_(None) | (steps.c.at <= incidents.c.resolved_at)
-    return (
-        select(steps.c.incident_id, func.count().label("number"))
+    relapses = (
+        select(steps.c.incident_id)
         .join(incidents, incidents.c.id == steps.c.incident_id)
-        .where(steps.c.is_true, was_clear, was_open, steps.c.opened_id.is_(None), steps.c.at >= since)
-        .group_by(steps.c.incident_id)
-        .subquery("relapses")
+        .where(steps.c.is_true, steps.c.last_recovery_id > incidents.c.opened_event_id, was_open)
+        .group_by(steps.c.incident_id, steps.c.last_recovery_id)
+        .having(func.min(steps.c.at) >= since)
+        .subquery()
     )
+    return select(relapses.c.incident_id, func.count().label("number")).group_by(relapses.c.incident_id).subquery()
 
 
 def _select_changes(since: int, until: int | None, now: int, alerting: AlertingConfig) -> Select[*tuple[Any, ...]]:

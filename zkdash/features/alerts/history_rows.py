@@ -48,7 +48,7 @@ class HistoryRow:
     notified: Notified
     acknowledged: Incident | None
     relapses: int
-    """Of the alert that had the most in the range. Related alerts flap together, so they aren't added up."""
+    """Those of the first alert, in the range."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ async def read_history_rows(
                 finding=replace(problem.head, reason=finding),
                 notified=notified,
                 acknowledged=_find_acknowledged(group) if shows_acknowledgement else None,
-                relapses=max(relapses.get(alert.id, 0) for alert in group.incidents),
+                relapses=relapses.get(group.first.id, 0),
             )
         )
     return rows

@@ -1,13 +1,14 @@
 """The space used by a subtree.
 
-A crawl visits znodes in no particular order, so the totals of each child are kept until it ends. If there are more
-than MAX_TRACKED_CHILDREN, the smallest are combined, starting with leaf znodes.
+A crawl reads many subtrees at once, so a child's size is only known when all znodes below it have been read. To limit
+memory use, such children are dropped from time to time, unless they are among the largest.
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from operator import itemgetter
@@ -24,7 +25,9 @@ from zkdash.zookeeper.crawl import Batch
 MAX_BUFFER = 0xF_FFFF
 """The default of jute.maxbuffer: the most bytes in a request to a server, or a response to a Java client."""
 NEAR_LIMIT_FRACTION = 0.8
-MAX_TRACKED_CHILDREN = 20_000
+NEW_TOTALS_PER_CLEANUP = 20_000
+"""How many totals of children and of parents of ephemeral znodes are added before the small ones are dropped."""
+UNITS = ("bytes", "znodes", "ephemerals")
 MAX_LISTED_CHILDREN = 100
 MIN_CROWDED_CHILDREN = 3_000
 MIN_CROWDED_CREATIONS = 1 << 30
@@ -74,6 +77,8 @@ class UsageJob(CrawlJob):
                 path, size=stat.dataLength, children=stat.numChildren, ephemeral=is_ephemeral(stat.ephemeralOwner)
             )
             usage.track_crowding(path, stat)
+        if usage.needs_cleanup and crawl.frontier is not None:
+            usage.drop_small_totals(crawl.frontier.find_unfinished_parents())
 
     async def work(self) -> None:
         await super().work()
@@ -112,12 +117,6 @@ class SubtreeTotals:
     bytes: int = 0
     ephemerals: int = 0
     has_children: bool = False
-
-    def add(self, other: SubtreeTotals) -> None:
-        """Add the totals of another child."""
-        self.znodes += other.znodes
-        self.bytes += other.bytes
-        self.ephemerals += other.ephemerals
 
 
 @dataclass(slots=True)
@@ -171,17 +170,16 @@ class Usage:
     root: str
     total: SubtreeTotals = field(init=False)
     own_bytes: int = 0
-    others: SubtreeTotals = field(init=False)
-    combined_child_count: int = 0
+    child_count: int = 0
     data_ranking: Ranking = field(default_factory=Ranking)
     children_ranking: Ranking = field(default_factory=Ranking)
     crowded: dict[str, CrowdedParent] = field(default_factory=dict)
     _totals_by_child: dict[str, SubtreeTotals] = field(default_factory=dict)
-    _ephemerals_by_parent: dict[str, int] = field(default_factory=dict)
+    _ephemerals_by_parent: Counter[str] = field(default_factory=Counter)
+    _kept_count: int = 0
 
     def __post_init__(self) -> None:
         self.total = SubtreeTotals(self.root)
-        self.others = SubtreeTotals("")
 
     def add_znode(self, path: str, size: int, children: int, ephemeral: bool) -> None:
         """Add a znode to the totals."""
@@ -193,24 +191,27 @@ class Usage:
         if children:
             self.children_ranking.add(children, path)
         if ephemeral:
-            self._count_ephemeral(paths.parent(path) or "/")
+            self._ephemerals_by_parent[paths.parent(path) or "/"] += 1
 
         if path == self.root:
             self.own_bytes = size
             return
 
-        child_name, _, path_below_child = path.removeprefix(self.root).lstrip("/").partition("/")
-
+        child_name, path_below_child = self._split_at_child(path)
         subtree = self._totals_by_child.get(child_name)
         if subtree is None:
             subtree = self._totals_by_child[child_name] = SubtreeTotals(child_name)
+            self.child_count += 1
         subtree.znodes += 1
         subtree.bytes += size
         subtree.ephemerals += ephemeral
         if not path_below_child:
             subtree.has_children = children > 0
-        if len(self._totals_by_child) > MAX_TRACKED_CHILDREN:
-            self._combine_smaller_half()
+
+    def _split_at_child(self, path: str) -> tuple[str, str]:
+        """Return the name of the root's child that leads to a path, and the rest of the path."""
+        child_name, _, path_below_child = path.removeprefix(self.root).lstrip("/").partition("/")
+        return child_name, path_below_child
 
     def track_crowding(self, path: str, stat: ZnodeStat) -> None:
         """Add a znode to its parent if that is crowded, and find out whether it's crowded itself."""
@@ -225,7 +226,7 @@ class Usage:
             self.crowded[path] = CrowdedParent(path, next_number, stat.ctime)
 
     def find_largest_children(self, unit: str = "bytes") -> list[SubtreeTotals]:
-        """Return up to MAX_LISTED_CHILDREN of the largest children by "bytes", "znodes" or "ephemerals"."""
+        """Return up to MAX_LISTED_CHILDREN of the largest children by one of UNITS."""
         return heapq.nsmallest(
             MAX_LISTED_CHILDREN,
             self._totals_by_child.values(),
@@ -244,33 +245,30 @@ class Usage:
             rest.ephemerals -= subtree.ephemerals
         return rest
 
-    @property
-    def child_count(self) -> int:
-        """The number of children counted. Combined children may be counted more than once."""
-        return len(self._totals_by_child) + self.combined_child_count
-
     def rank_parents_by_ephemerals(self) -> list[tuple[int, str]]:
         """Return the parents with the largest numbers of ephemeral znodes: (number, parent path)."""
         ranking = [(count, parent) for parent, count in self._ephemerals_by_parent.items()]
         return _sort_ranking(ranking)[:RANKING_SIZE]
 
-    def _count_ephemeral(self, parent: str) -> None:
-        count_by_parent = self._ephemerals_by_parent
-        count_by_parent[parent] = count_by_parent.get(parent, 0) + 1
-        if len(count_by_parent) > MAX_TRACKED_CHILDREN:
-            larger_half = heapq.nlargest(MAX_TRACKED_CHILDREN // 2, count_by_parent, key=count_by_parent.__getitem__)
-            self._ephemerals_by_parent = {path: count_by_parent[path] for path in larger_half}
+    @property
+    def needs_cleanup(self) -> bool:
+        """Whether it's time for `drop_small_totals`."""
+        return self._count_totals() >= self._kept_count + NEW_TOTALS_PER_CLEANUP
 
-    def _combine_smaller_half(self) -> None:
-        """Combine the smaller half, starting with leaf znodes, whose totals won't grow."""
-        smallest_first = sorted(
-            self._totals_by_child.values(),
-            key=lambda subtree: (subtree.has_children, max(subtree.bytes, subtree.znodes)),
-        )
-        for subtree in smallest_first[: MAX_TRACKED_CHILDREN // 2]:
-            self.others.add(subtree)
-            self.combined_child_count += 1
-            del self._totals_by_child[subtree.name]
+    def drop_small_totals(self, unfinished_parents: Collection[str]) -> None:
+        """Keep only the totals that are listed now, and those that may still grow."""
+        growing_names = {self._split_at_child(parent)[0] for parent in unfinished_parents}
+        listed_names = {subtree.name for unit in UNITS for subtree in self.find_largest_children(unit)}
+        kept_names = (growing_names | listed_names) & self._totals_by_child.keys()
+        self._totals_by_child = {name: self._totals_by_child[name] for name in kept_names}
+
+        listed_parents = {parent for _, parent in self.rank_parents_by_ephemerals()}
+        kept_parents = listed_parents.union(unfinished_parents) & self._ephemerals_by_parent.keys()
+        self._ephemerals_by_parent = Counter({parent: self._ephemerals_by_parent[parent] for parent in kept_parents})
+        self._kept_count = self._count_totals()
+
+    def _count_totals(self) -> int:
+        return len(self._totals_by_child) + len(self._ephemerals_by_parent)
 
 
 def is_near_max_buffer(size_bytes: int) -> bool:

@@ -6,6 +6,7 @@ therefore depends on the tree's depth, not on its size.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -53,6 +54,7 @@ class Frontier:
         self._pending = [PendingChildren(b"", "", buffer=INT.pack(len(name)) + name, offset=0, remaining_count=1)]
         self._unlisted_parents: list[ReadBatch] = []
         self._displayed_root = displayed_root
+        self._taken_count_by_prefix = Counter[str]()
 
     def take(self, max_count: int) -> list[ReadBatch]:
         """Return the next operations to request. Empty if nothing is left or the rest depends on pending replies."""
@@ -65,6 +67,7 @@ class Frontier:
                 batch = self._take_deepest(max_count, spare_bytes)
             if batch.names:
                 batches.append(batch)
+                self._taken_count_by_prefix[batch.siblings.displayed_prefix] += len(batch.names)
             max_count -= len(batch.names)
             spare_bytes -= len(batch.names) * len(batch.siblings.server_prefix) + sum(map(len, batch.names))
         return batches
@@ -85,6 +88,7 @@ class Frontier:
 
     def put_back(self, batches: list[ReadBatch]) -> None:
         """Return `batches` to the queue if they were taken but not processed."""
+        self._forget_taken(batches)
         for batch in reversed(batches):
             if batch.opcode != self._first_opcode:
                 self._unlisted_parents.append(batch)
@@ -115,7 +119,21 @@ class Frontier:
 
         self._pending += reversed(new_pending)
         self._unlisted_parents += unlisted_parents
+        self._forget_taken(batches)
         return reply
+
+    def find_unfinished_parents(self) -> set[str]:
+        """Return the displayed paths of the znodes whose children are still to be listed or read."""
+        waiting = [*self._pending, *(batch.siblings for batch in self._unlisted_parents)]
+        prefixes = {siblings.displayed_prefix for siblings in waiting} | self._taken_count_by_prefix.keys()
+        return {prefix.rstrip("/") or "/" for prefix in prefixes}
+
+    def _forget_taken(self, batches: list[ReadBatch]) -> None:
+        for batch in batches:
+            prefix = batch.siblings.displayed_prefix
+            self._taken_count_by_prefix[prefix] -= len(batch.names)
+            if self._taken_count_by_prefix[prefix] <= 0:
+                del self._taken_count_by_prefix[prefix]
 
     def _get_displayed_paths(self, batch: ReadBatch) -> list[str]:
         is_root = not batch.siblings.server_prefix

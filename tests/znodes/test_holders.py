@@ -79,14 +79,25 @@ def test_watchers_have_the_client_that_their_own_server_names() -> None:
         CommandAnswer(name, Command.WCHP, Transport.WORD, b"/etc/a\n\t0x100\n\t0x2\n", 1) for name in ("zk1", "zk2")
     ]
     said = [cons("zk1", "10.0.0.1:1[1](queued=0,sid=0x100)")]
-    watching = build_watcher_report("/a", "/etc/a", True, wchp, said, ())
+    watching = build_watcher_report("/a", "/etc/a", True, wchp, said, (), own_session=0x7)
     assert [(one.server, one.session, one.connection and one.connection.client) for one in watching.watchers] == [
         ("zk1", 2, None),
         ("zk1", 0x100, "10.0.0.1:1"),
         ("zk2", 2, None),
         ("zk2", 0x100, None),
     ]
-    assert watching.total == 4
+    assert (watching.total, watching.watched_by_zkdash) == (4, False)
+
+
+@pytest.mark.parametrize(
+    ("connections", "own_session"),
+    [([], 0x100), ([cons("zk1", "10.0.0.1:1[1](queued=0,sid=0x100,to=10003)")], 0x7)],
+    ids=["its session, without cons", "another zkdash"],
+)
+def test_zkdash_is_not_counted_as_a_watcher(connections: list[CommandAnswer], own_session: int) -> None:
+    wchp = [CommandAnswer("zk1", Command.WCHP, Transport.WORD, b"/a\n\t0x100\n\t0x2\n", 1)]
+    report = build_watcher_report("/a", "/a", True, wchp, connections, (), own_session)
+    assert ([watcher.session for watcher in report.watchers], report.total, report.watched_by_zkdash) == ([2], 1, True)
 
 
 def test_missing_answers_are_grouped_by_server_and_reason() -> None:

@@ -108,6 +108,7 @@ class ServerQueries(Service):
             watches=_select_answers(watches),
             connections=_select_answers(connections),
             missing_answers=missing_answers,
+            own_session=(cluster.status.session_id or 0) & UNSIGNED_64,
         )
 
     async def members(self, cluster: ClusterReader) -> Members:
@@ -283,12 +284,13 @@ class Watcher:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatcherReport(ServersReport):
-    """The sessions that watch a znode: the first few and their total number."""
+    """The sessions that watch a znode: the first few and their total number, both without those of zkdash."""
 
     path: str
     there: bool
     watchers: tuple[Watcher, ...]
     total: int
+    watched_by_zkdash: bool
 
 
 def build_holder_report(
@@ -336,26 +338,32 @@ def build_watcher_report(
     watches: Sequence[CommandAnswer],
     connections: Sequence[CommandAnswer],
     missing_answers: tuple[MissingAnswer, ...],
+    own_session: int,
 ) -> WatcherReport:
     """Return the sessions that watch the znode `path`, whose full path is `server_path`."""
+    own_sessions = {own_session}
     connection_by_server_and_session = {}
     for answer in connections:
         for connection in answers.parse_connections(answer):
             connection_by_server_and_session[answer.server, connection.session] = connection
+            if connection.is_own:
+                own_sessions.add(connection.session)
 
     servers_and_sessions: set[tuple[str, int]] = set()
     for answer in watches:
         servers_and_sessions.update((answer.server, session) for session in answers.parse_watchers(answer, server_path))
+    of_others = sorted((server, session) for server, session in servers_and_sessions if session not in own_sessions)
 
     watchers = [
         Watcher(session, server, connection_by_server_and_session.get((server, session)))
-        for server, session in sorted(servers_and_sessions)[:MAX_WATCHERS]
+        for server, session in of_others[:MAX_WATCHERS]
     ]
     return WatcherReport(
         path=path,
         there=exists,
         watchers=tuple(watchers),
-        total=len(servers_and_sessions),
+        total=len(of_others),
+        watched_by_zkdash=len(of_others) < len(servers_and_sessions),
         heard=tuple(answer.server for answer in watches),
         gaps=missing_answers,
         at=_find_oldest_time(watches),

@@ -108,6 +108,8 @@ class Watchers(Reported, source=WatcherReport):
     exists: Whether the znode exists. A missing znode can be watched too.
     watchers: The first 500 of the sessions.
     total: The total number of sessions.
+    watched_by_zkdash: Whether zkdash watches it too, as it does for an open page. Its sessions aren't listed or
+        counted.
     """
 
     exists: bool

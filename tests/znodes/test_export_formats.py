@@ -138,6 +138,27 @@ async def test_a_zip_has_a_file_for_each_value_under_a_name_that_every_system_ca
     assert lines[1]["file"] == "a/%data"
 
 
+async def test_zip_unpacks_whole_whatever_the_znodes_are_called(tmp_path: Path) -> None:
+    provider = "/providers/dubbo%3A%2F%2F10.0.0.1%3A20880%2FStock%3F" + "methods%3Dget%26" * 30
+    deep = ["/deep" + f"/{'d' * 200}" * depth for depth in range(25)]
+    long_names = [provider + "1", provider + "2", provider + "2/child", "/" + "名" * 40, "/" + "x" * 255, *deep]
+    alike = ["/Job", "/job", "/Lock", "/lock", "/lock/1", "/Queue", "/Queue/1", "/queue", "/znodes.jsonl"]
+    values = {path: path.encode() for path in ["/", "/providers", "/aux", "/v;1", *long_names, *alike]}
+
+    content = await file_of(ExportOptions("prod", "/", ExportFormat.ZIP), Fake(values))
+    archive = zipfile.ZipFile(io.BytesIO(content))
+    for name in archive.namelist():  # as on a system that ignores case
+        file = tmp_path / name.lower()
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(archive.read(name))
+
+    *records, _footer = map(json.loads, (tmp_path / "znodes.jsonl").read_text().splitlines())
+    files = {record["path"]: record["file"] for record in records}
+    assert {path: (tmp_path / name.lower()).read_bytes() for path, name in files.items()} == values
+    assert files[provider + "1"].startswith("providers/dubbo%253A%252F%252F10.0.0.1")
+    assert [files[path] for path in ("/" + "x" * 255, "/aux", "/v;1")] == ["x" * 255, "%61ux", "v%3B1"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", list(ExportFormat))
 @pytest.mark.parametrize("at", [3, 4, 5, 6])

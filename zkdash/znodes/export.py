@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import hashlib
 import io
 import math
+import ntpath
 import re
 import time
 import zipfile
@@ -40,6 +42,12 @@ ZIP_YEARS = range(1980, 2108)
 ZipDate = tuple[int, int, int, int, int, int]
 INDEX_LINES_PER_WRITE = 1000
 MAX_FILE_NAME_CHARS = 80
+INDEX_NAME = "znodes.jsonl"
+MAX_ENTRY_PART_CHARS = 255
+"""The longest name of a file or directory that common file systems allow."""
+MAX_ENTRY_CHARS = 900
+"""macOS allows paths of 1,024 bytes, including the directory that a zip is unpacked into."""
+SHORTENED_NAME_CHARS = 120
 MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 MAX_LOOK_AHEAD_S = 20.0
@@ -265,6 +273,7 @@ class ZipWriter:
         self._sink = _ByteSink()
         self._zip = zipfile.ZipFile(self._sink, "w", zipfile.ZIP_DEFLATED)
         self._index = ResultFile()
+        self._names = _EntryNames()
 
     def write_header(self) -> bytes:
         return b""
@@ -276,7 +285,7 @@ class ZipWriter:
                 self._index.add(record)
                 continue
 
-            name = to_zip_entry_name(znode)
+            name = self._names.assign(znode)
             self._write_file(name, znode.value, _to_zip_date(znode))
             metadata = {key: value for key, value in record.items() if key in ("acl", "stat", "masked")}
             self._index.add({"path": znode.path, "file": name} | metadata)
@@ -289,7 +298,7 @@ class ZipWriter:
         self._zip.writestr(info, content)
 
     def write_footer(self, missing: Mapping[str, object], replacements: Replacements) -> bytes:
-        with self._zip.open(zipfile.ZipInfo("znodes.jsonl", EARLIEST_ZIP_DATE), "w", force_zip64=True) as file:
+        with self._zip.open(zipfile.ZipInfo(INDEX_NAME, EARLIEST_ZIP_DATE), "w", force_zip64=True) as file:
             for start in range(0, len(self._index), INDEX_LINES_PER_WRITE):
                 file.write(self._index.read_lines(start, INDEX_LINES_PER_WRITE))
             file.write(orjson.dumps(_build_footer(missing, replacements), option=orjson.OPT_APPEND_NEWLINE))
@@ -322,21 +331,50 @@ class _ByteSink(io.RawIOBase):
         return content
 
 
-def to_zip_entry_name(znode: WalkedZnode) -> str:
-    """Return the name in a zip file: the path, in which characters that some systems don't allow are %-encoded. If the
-    znode has children, `/%data` is appended.
-    """
-    names = [_escape_name(name) for name in znode.path.split("/") if name]
-    if znode.path == "/" or (znode.stat is not None and znode.stat.numChildren):
-        names.append("%data")
-    return "/".join(names)
+class _EntryNames:
+    """Chooses names in a zip file that can all be unpacked, also on systems that ignore their case."""
+
+    def __init__(self) -> None:
+        self._files = {INDEX_NAME}
+        self._directories: set[str] = set()
+
+    def assign(self, znode: WalkedZnode) -> str:
+        """Return the znode's escaped path, followed by `/%data` if it has children.
+
+        If that is too long or already taken, the name is in the directory `%other`.
+        """
+        parts = [_escape_name(name) for name in znode.path.split("/") if name]
+        if znode.path == "/" or (znode.stat is not None and znode.stat.numChildren):
+            parts.append("%data")
+
+        name = "/".join(parts)
+        if len(name) <= MAX_ENTRY_CHARS and self._reserve(name.lower()):
+            return name
+        return f"%other/{_shorten(name.replace('/', '_'), znode.path)}"
+
+    def _reserve(self, name: str) -> bool:
+        directories = [name[: slash.start()] for slash in re.finditer("/", name)]
+        if name in self._files or name in self._directories or not self._files.isdisjoint(directories):
+            return False
+        self._files.add(name)
+        self._directories.update(directories)
+        return True
 
 
 def _escape_name(name: str) -> str:
+    """Return a znode's name with %-escapes for what some systems don't allow, and shortened if it's too long."""
     quoted = quote(name, safe=SAFE_IN_FILE_NAMES)
+    quoted = re.sub(r";(?=\d*$)", "%3B", quoted)  # unzip would drop it as a version number
     if quoted.endswith((".", " ")):  # Windows would drop it
-        return f"{quoted[:-1]}%{ord(quoted[-1]):02X}"
-    return quoted
+        quoted = f"{quoted[:-1]}%{ord(quoted[-1]):02X}"
+    if ntpath.isreserved(quoted):  # such as "aux" and "nul"
+        quoted = f"%{ord(quoted[0]):02X}{quoted[1:]}"
+    return quoted if len(quoted) <= MAX_ENTRY_PART_CHARS else _shorten(quoted, name)
+
+
+def _shorten(escaped: str, original: str) -> str:
+    """Return the beginning of a name, made unique by a hash. No name that is only escaped contains "%~"."""
+    return f"{escaped[:SHORTENED_NAME_CHARS]}%~{hashlib.sha256(original.encode()).hexdigest()[:32]}"
 
 
 def _to_zip_date(znode: WalkedZnode) -> ZipDate:

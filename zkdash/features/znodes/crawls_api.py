@@ -32,6 +32,11 @@ DISCONNECT_POLL_INTERVAL_S = 1.0
 JSON_LINES = "application/x-ndjson"
 PARTLY_CHECKED = f"Partly checked: a znode in huge_lists has {HUGE_LIST} (run=whole)."
 Ended = Literal["done", "failed", "stopped"]
+AsOf = Annotated[
+    int,
+    Keywords(minimum=0),
+    "Return the results that have this `as_of`, however old they are. If zkdash no longer has them, it reads again.",
+]
 
 
 class TopZnode(Fields):
@@ -288,6 +293,7 @@ class SearchParameters(Fields):
     root: ZnodePath
     cluster: list[str]
     run: Run
+    as_of: AsOf
 
 
 class CompareParameters(Fields):
@@ -307,6 +313,7 @@ class CompareParameters(Fields):
     acl: Annotated[Flag, Keywords(default="1")]
     ephemerals: Annotated[Flag, Keywords(default="1")]
     run: Run
+    as_of: AsOf
 
 
 class UsageParameters(PathParameters):
@@ -343,7 +350,8 @@ async def search(request: web.Request) -> web.StreamResponse:
         )
 
     with await _view_current_job(request, query.key, query.create_job) as job:
-        return await stream(request, JSON_LINES, _stream_results(job, job.hits, lambda: summarize_search(job)))
+        lines = _stream_results(job, job.hits, lambda: summarize_search(job))
+        return await stream(request, JSON_LINES, lines, _name_file(request, job, "search"))
 
 
 @get(
@@ -369,19 +377,32 @@ async def compare(request: web.Request) -> web.StreamResponse:
         raise web.HTTPBadRequest(text=" ".join(problems.values()) or usage_hint)
 
     with await _view_current_job(request, query.key, query.create_job) as job:
-        return await stream(request, JSON_LINES, _stream_results(job, job.records, lambda: summarize_comparison(job)))
+        lines = _stream_results(job, job.records, lambda: summarize_comparison(job))
+        return await stream(request, JSON_LINES, lines, _name_file(request, job, "compare"))
+
+
+def _name_file(request: web.Request, job: Job, stem: str) -> str:
+    """Return the name of a page's export, which says if the page's results had expired; "" for other requests."""
+    as_of = Query(request).integer("as_of")
+    if as_of is None:
+        return ""
+    return f"{stem}.ndjson" if as_of == job.began_at else f"{stem}-run-again.ndjson"
 
 
 async def _view_current_job(
     request: web.Request, key: Hashable, create_job: Callable[[], J]
 ) -> AbstractContextManager[J]:
-    """Open a job, and read again if its results are old, or lack the huge lists that the request asks for."""
+    """Open a job, and read again if its results lack the huge lists that the request asks for, or are old.
+
+    Old results will do if the request names them with `as_of`.
+    """
     jobs = request.app[CRAWLS].jobs
     needs_whole = asks_for_huge_lists(request)
     create = partial(create_with_huge_lists, create_job) if needs_whole else create_job
     while (job := jobs.find(key)) is not None and needs_whole and not job.is_whole and not job.phase.ended:
         await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)  # a page's job may turn out to be whole
-    if job is not None and (is_outdated(job) or (needs_whole and not job.is_whole)):
+    as_of = Query(request).integer("as_of")
+    if job is not None and ((is_outdated(job) and job.began_at != as_of) or (needs_whole and not job.is_whole)):
         if job.viewers:  # they keep their results
             return await _view_current_job(request, ("again", key), create_job)
         jobs.start_anew(key, create)

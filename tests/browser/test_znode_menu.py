@@ -39,6 +39,24 @@ def test_export_has_acls_only_on_request(
     expect(page.locator("#node-export")).to_be_visible(visible=not has_scripts)
 
 
+def test_page_says_what_an_export_has_skipped(site: ZkDashProcess, page: Page) -> None:
+    def export(url: str) -> int:
+        page.goto(site.url(url))
+        open_dialog(page, "Export…")
+        with page.expect_response(lambda response: "skipped_by" in response.url and response.status != 202) as ended:
+            page.locator("#node-export").get_by_role("button", name="Export").click()
+        return ended.value.status
+
+    assert export(ZNODE) == 204
+
+    export("/clusters/prod/znodes")
+    expect(page.get_by_role("dialog")).to_contain_text("zkdash skipped 1 znode and everything below it.")
+    expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_text(["/secret No read permission"])
+    assert violations(page, "dialog:modal") == {}
+    page.get_by_role("button", name="Close").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
 @pytest.mark.parametrize(("entry", "way_out"), [("Export…", "Cancel"), ("zkCli commands…", "Close")])
 def test_dialog_replaces_the_menu_and_returns_the_focus(
     site: ZkDashProcess, page: Page, entry: str, way_out: str

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+from html import unescape
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -45,6 +46,28 @@ async def test_api_reads_again_when_its_results_are_old(
         monkeypatch.setattr(crawls, "MAX_RESULT_AGE_MS", -1)
         assert [url for url in URLS if "zq-new" not in await site.text(url)] == []
         assert "/b/zq-new" not in await site.text(SEARCH), "an open page keeps its results"
+
+
+@pytest.mark.parametrize("url", [SEARCH, "/compare?left=prod:/a&right=prod:/b"])
+async def test_export_has_the_results_on_the_page(
+    tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch, url: str
+) -> None:
+    async def download(link: str) -> tuple[str, list[str]]:
+        async with site.client.get(link) as response:
+            return response.content_disposition.filename, sorted(re.findall(r"zq-\w+", await response.text()))
+
+    tree.make("/a")
+    tree.make("/b/zq-old")
+    async with looking_at(tmp_path, tree) as site, await site.listen(url) as viewer:
+        await message_with(viewer, DONE)
+        link = unescape(re.search('href="([^"]+)" download', await site.text(url))[1])
+        monkeypatch.setattr(crawls, "MAX_RESULT_AGE_MS", -1)
+        tree.make("/b/zq-new")
+
+        stem = url[1 : url.index("?")]
+        assert await download(link) == (f"{stem}.ndjson", ["zq-old"])
+        link_to_expired_results = re.sub(r"as_of=\d+", "as_of=1", link)
+        assert await download(link_to_expired_results) == (f"{stem}-run-again.ndjson", ["zq-new", "zq-old"])
 
 
 async def count_received_packets(site: Site, tree: Tree) -> int:

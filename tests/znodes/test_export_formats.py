@@ -21,7 +21,7 @@ from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
 from zkdash.znodes.mark import MARK_BYTES
 from zkdash.znodes.masking import MaskedValue
-from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, TreeWalk
+from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, MAX_LISTED_SKIPPED, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
 
 VALUES: dict[str, bytes | None] = {
@@ -190,6 +190,14 @@ async def test_unreadable_znodes_are_listed_and_counted() -> None:
     assert export_of["znodes"][1] == {"path": "/a", "trouble": "no read permission"}
     assert export_of["missing"]["denied"] == 1
     assert len(export_of["znodes"]) == 4
+
+
+async def test_walk_names_the_first_znodes_that_it_skips() -> None:
+    locked = tuple(f"/n{number:02}" for number in range(MAX_LISTED_SKIPPED + 2))
+    walk = TreeWalk(Fake(VALUES | dict.fromkeys(locked), locked), "/", data=True)
+    async for _batch in walk.read_batches():
+        pass
+    assert (walk.denied, walk.first_skipped) == (len(locked), dict.fromkeys(locked[:-2], "no read permission"))
 
 
 def read_footer(kind: ExportFormat, content: bytes) -> dict[str, Any]:

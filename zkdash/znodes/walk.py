@@ -33,6 +33,7 @@ NAME_OVERHEAD_BYTES = 57
 MAX_BATCH_SIZE = 512
 MAX_BATCH_BYTES = 1 << 20
 """A batch ends as soon as its data reaches this size."""
+MAX_LISTED_SKIPPED = 10
 
 
 @dataclass(slots=True)
@@ -76,6 +77,7 @@ class TreeWalk:
     """A walk over `root` and its subtree, starting after the path `after`.
 
     It counts the znodes that it couldn't read: `denied` by ACLs, `too_large`, or `gone` during the walk.
+    `first_skipped` has the paths of the first that were denied or too large, with the reason.
     `huge_lists` has the number of children of each znode that wasn't listed.
     `at` is the last returned path.
     """
@@ -84,7 +86,7 @@ class TreeWalk:
         self._reads = reads
         self._needs_data = data or acls
         self._needs_acls = acls
-        self._root = root
+        self.root = root
         self._resume_after = after
         self._entries_ahead = 0
         self._bytes_ahead = 0
@@ -92,6 +94,7 @@ class TreeWalk:
         self.seen = 0
         self.denied = 0
         self.too_large = 0
+        self.first_skipped: dict[str, str] = {}
         self.huge_lists: dict[str, int] = {}
         self.is_reading_huge_list = False
         self.gone = 0
@@ -104,7 +107,7 @@ class TreeWalk:
         self._resume_after = self.at
         self._entries_ahead = 0
         self._bytes_ahead = 0
-        root_entry = _Entry(WalkedZnode(self._root), was_returned_earlier=bool(self._resume_after))
+        root_entry = _Entry(WalkedZnode(self.root), was_returned_earlier=bool(self._resume_after))
         stack = [root_entry]
         await self._read_entries([root_entry])
         if root_entry.is_deleted:
@@ -151,10 +154,15 @@ class TreeWalk:
     def _count_returned(self, znode: WalkedZnode) -> None:
         self.seen += 1
         self.at = znode.path
+        if not znode.read_error or znode.read_error == ACCESS_DENIED:
+            return
+
         if znode.read_error == DENIED:
             self.denied += 1
-        elif znode.read_error and znode.read_error != ACCESS_DENIED:
+        else:
             self.too_large += 1
+        if len(self.first_skipped) < MAX_LISTED_SKIPPED:
+            self.first_skipped[znode.path] = DENIED if znode.read_error == DENIED else "too large"
 
     def _find_next_to_read(self, stack: Sequence[_Entry]) -> Iterator[_Entry]:
         """Yield the entries for the next read, in the order in which they are needed."""
@@ -241,7 +249,7 @@ class TreeWalk:
         """Return the names of the children that the walk hasn't passed yet."""
         if not self._resume_after or parent == self._resume_after:
             return names
-        if parent != self._root and not self._leads_to_resume_point(parent):
+        if parent != self.root and not self._leads_to_resume_point(parent):
             return names
 
         path_below_parent = self._resume_after.removeprefix(parent).lstrip("/")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Hashable
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Annotated, Any, Literal
 
 from aiohttp import web
+from cachetools import TTLCache
 from kazoo.exceptions import NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
@@ -57,6 +59,7 @@ from zkdash.znodes.huge_lists import HugeListFound
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
+from zkdash.znodes.walk import TreeWalk
 from zkdash.zookeeper import ClusterUnavailable, paths
 
 MAX_WAIT_S = 3600
@@ -65,6 +68,10 @@ CONFIRMED_LIST_GROWTH = 1.1
 """By this factor, a list may be longer than the one that was confirmed, because a queue grows meanwhile."""
 """How many exports may run at once. Each buffers some MiB for its client."""
 EXPORTS: web.AppKey[asyncio.Semaphore] = web.AppKey("exports")
+ENDED_EXPORTS: web.AppKey[TTLCache[Hashable, TreeWalk]] = web.AppKey("ended_exports")
+"""The exports that dialogs have started, by the reader's key and the dialog's ticket, once they have ended."""
+MAX_ENDED_EXPORTS = 100
+ENDED_EXPORT_TTL_S = 300
 ZXID_DESCRIPTION = "A signed 64-bit number: epoch << 32 | counter."
 
 
@@ -375,8 +382,12 @@ async def download_export(request: web.Request) -> web.StreamResponse:
     """GET /clusters/{name}/export: like the API, but errors are pages, and it asks before a huge list.
 
     The dialog's checkbox `with_acl` overrides `acl`. `confirmed_children` is the size of list that was agreed to.
+    The dialog sends a random `ticket`, and then asks with `skipped_by` what that export has skipped.
     """
-    check_for_unknown_parameters(request, allowed=[*ExportQuery.types(), "with_acl", "confirmed_children"])
+    dialog_parameters = ["with_acl", "confirmed_children", "ticket", "skipped_by"]
+    check_for_unknown_parameters(request, allowed=[*ExportQuery.types(), *dialog_parameters])
+    if (ticket := Query(request).integer("skipped_by")) is not None:
+        return _render_skipped_znodes(request, ticket)
     try:
         return await _export(request)
     except ClusterUnavailable as error:
@@ -400,6 +411,17 @@ async def download_export(request: web.Request) -> web.StreamResponse:
                 request.rel_url.raw_path, {**request.query, "confirmed_children": huge.child_count}
             ),
         )
+
+
+def _render_skipped_znodes(request: web.Request, ticket: int) -> web.Response:
+    """Return a dialog with what an export has skipped. The status is 202 until it has ended, and 204 for nothing."""
+    cluster = require_cluster(request)
+    walk = request.app[ENDED_EXPORTS].get((cluster.key, ticket))
+    if walk is None:
+        return web.Response(status=HTTPStatus.ACCEPTED)
+    if not walk.first_skipped:
+        return web.Response(status=HTTPStatus.NO_CONTENT)
+    return render(request, "znodes/_export_skipped.html", walk=walk)
 
 
 async def _export(request: web.Request) -> web.StreamResponse:
@@ -460,6 +482,7 @@ async def _stream_recorded_export(
 async def _stream_live_export(
     request: web.Request, cluster: ClusterReader, options: ExportOptions, wait_s: float
 ) -> web.StreamResponse:
+    ticket = Query(request).integer("ticket")
     confirmed_children = Query(request).integer("confirmed_children", default=0)
     # Somebody who sees only some children has agreed to "at least" so many. A limit would reveal the real number.
     is_open_ended = confirmed_children > 0 and not cluster.may_see_all(options.path)
@@ -475,6 +498,9 @@ async def _stream_live_export(
 
     await refuse_huge_lists(bulk_reader, options.path)
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
-    return await stream(
-        request, CONTENT_TYPES[options.format], export(bulk_reader, options, wait_s=wait_s), options.file_name
-    )
+    walk = TreeWalk(bulk_reader, options.path, data=True, acls=options.acl)
+    pieces = export(bulk_reader, options, walk, wait_s)
+    response = await stream(request, CONTENT_TYPES[options.format], pieces, options.file_name)
+    if ticket is not None:
+        request.app[ENDED_EXPORTS][cluster.key, ticket] = walk
+    return response

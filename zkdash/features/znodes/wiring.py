@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+from cachetools import TTLCache
+
 from zkdash.context import App
 from zkdash.features.znodes import api, compare, crawls_api, pages, search, tree, usage
 from zkdash.features.znodes.crawls import CRAWLS, Crawls, build_live_updates
@@ -22,6 +24,7 @@ def setup(app: App) -> None:
     site.provide(WATCHED_ZNODES, app.services.add(WatchedZnodes(site.dashboard)))
     site.provide(CHILDREN_LISTER, app.services.add(ChildrenLister(site.app[CHILDREN])))
     site.provide(api.EXPORTS, asyncio.Semaphore(api.MAX_EXPORTS))
+    site.provide(api.ENDED_EXPORTS, TTLCache(api.MAX_ENDED_EXPORTS, api.ENDED_EXPORT_TTL_S))
 
     for path in ("/clusters/{name}/znodes", "/clusters/{name}/znodes/{path:.*}"):
         site.add_page(path, pages.show_znode, live=Live(follow=pages.follow_znode), share_link=ShareMode.LIVE_PAGE)

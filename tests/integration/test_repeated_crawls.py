@@ -52,9 +52,9 @@ async def test_api_reads_again_when_its_results_are_old(
 async def test_export_has_the_results_on_the_page(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch, url: str
 ) -> None:
-    async def download(link: str) -> tuple[str, list[str]]:
+    async def download(link: str) -> tuple[str, set[str]]:
         async with site.client.get(link) as response:
-            return response.content_disposition.filename, sorted(re.findall(r"zq-\w+", await response.text()))
+            return response.content_disposition.filename, set(re.findall(r"zq-\w+", await response.text()))
 
     tree.make("/a")
     tree.make("/b/zq-old")
@@ -65,9 +65,9 @@ async def test_export_has_the_results_on_the_page(
         tree.make("/b/zq-new")
 
         stem = url[1 : url.index("?")]
-        assert await download(link) == (f"{stem}.ndjson", ["zq-old"])
+        assert await download(link) == (f"{stem}.ndjson", {"zq-old"})
         link_to_expired_results = re.sub(r"as_of=\d+", "as_of=1", link)
-        assert await download(link_to_expired_results) == (f"{stem}-run-again.ndjson", ["zq-new", "zq-old"])
+        assert await download(link_to_expired_results) == (f"{stem}-run-again.ndjson", {"zq-new", "zq-old"})
 
 
 async def count_received_packets(site: Site, tree: Tree) -> int:

@@ -120,8 +120,8 @@ def test_each_change_has_its_writer_and_the_values_before_and_after(dash: ZkDash
     assert (ephemeral["value"]["data"], ephemeral["ephemeral_owner"]) == (None, me)
     assert b"sesame" not in (dash.folder / "zkdash.sqlite").read_bytes()
     page = dash.get("/clusters/prod/changes?path=/config/old&only=1").text
-    assert "<del>- colour=red</del>" in page
-    assert "<ins>+ colour=blue</ins>" in page
+    assert "<del>- colour=<mark>red</mark></del>" in page
+    assert "<ins>+ colour=<mark>blue</mark></ins>" in page
     assert "Initial state" in page
     assert "Recorded changes" in dash.get("/clusters/prod/znodes/config/new").text
 

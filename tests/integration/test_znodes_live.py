@@ -59,8 +59,8 @@ async def test_changed_data_is_shown_with_a_diff(dash: ZkDashProcess, client: Ka
         assert "Changed" not in viewer.shown["node-news"]
         await asyncio.to_thread(client.set, "/a", b'{"replicas": 3, "name": "a"}')
         news = await viewer.see("node-news", "Changed", "from version 0 to 1")
-        assert re.search(r'<del>-\s+"replicas": 1,</del>', news)
-        assert re.search(r'<ins>\+\s+"replicas": 3,</ins>', news)
+        assert re.search(r'<del>-\s+"replicas": <mark>1</mark>,</del>', news)
+        assert re.search(r'<ins>\+\s+"replicas": <mark>3</mark>,</ins>', news)
         await viewer.see("node-facts", "Version</dt><dd>1<")
 
 

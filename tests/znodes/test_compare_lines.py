@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import random
 import time
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.znodes.diff import DiffLine, compare_texts
+from zkdash.znodes.changed_parts import DiffLine, mark_changed_parts
+from zkdash.znodes.diff import compare_texts
 
 LINES = st.lists(st.sampled_from("abc"), max_size=12).map("\n".join)
 
@@ -26,10 +28,44 @@ def test_changed_line_is_shown_with_context() -> None:
     assert not compared.more
 
 
-def test_change_beyond_the_shown_part_of_a_line_makes_the_diff_truncated() -> None:
+def test_diff_is_truncated_only_if_changed_text_is_left_out() -> None:
     long_line = "x" * 600
-    assert compare_texts(f"{long_line}a", f"{long_line}b").more
+    assert compare_texts(f"a{long_line}", "a" + "y" * 600).more
+    assert compare_texts("a", f"a\n{long_line}").more
+    assert not compare_texts(f"{long_line}a", f"{long_line}b").more
     assert not compare_texts(f"{long_line}\na", f"{long_line}\nb").more
+
+
+def list_marked(line: DiffLine) -> list[str]:
+    return [line.text[start:end] for start, end in line.marks]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_every_change_in_a_long_line_is_shown_and_marked(seed: int) -> None:
+    randomness = random.Random(seed)
+    old = [f"key{number}={randomness.randrange(10**6)}&" for number in range(2000)]
+    positions = [0, *sorted(randomness.sample(range(100, 1900, 100), seed)), 1999]
+    changes = [("A" * randomness.randint(1, 9), "B" * randomness.randint(1, 30)) for _ in positions]
+    new = old.copy()
+    for position, (removed, added) in zip(positions, changes, strict=True):
+        old[position] += removed
+        new[position] += added
+
+    compared = compare_texts("".join(old), "a line that is new\n" + "".join(new))
+
+    assert list(zip(list_marked(compared.lines[0]), list_marked(compared.lines[2]), strict=True)) == changes
+    assert len(compared.lines[0].text) < 1000
+    assert not compared.more
+
+
+@pytest.mark.slow
+@given(st.text("ab ", min_size=1, max_size=80), st.text("ab ", min_size=1, max_size=80))
+def test_text_that_is_not_marked_is_equal(before: str, after: str) -> None:
+    def drop_marked(line: DiffLine) -> list[str]:
+        return [each for at, each in enumerate(line.text) if not any(start <= at < end for start, end in line.marks)]
+
+    removed, added = mark_changed_parts([f"-={before}", f"+={after}"])
+    assert drop_marked(removed) == drop_marked(added)
 
 
 def test_equal_values_have_no_difference() -> None:

@@ -56,6 +56,7 @@ async def _read_results(pieces: AsyncIterable[bytes], results: list[dict[str, An
             record = orjson.loads(line)
             if "end" in record:
                 return dict(record["end"])
+            record.get("data", {}).pop("marks", None)  # an assistant only needs the lines
             if len(line) > MAX_DIFF_BYTES and "data" in record:  # it would crowd out the other differences
                 record["data"] |= {"lines": [], "note": "The diff is too long. Read both znodes with getZnode."}
             free_bytes -= len(orjson.dumps(record))

@@ -334,7 +334,12 @@ class CompareJob(Job):
         if left.value != right.value:
             difference = await self._diff_values(left.value, right.value)
             if difference is not None:
-                changes["data"] = {"kind": difference.kind, "lines": list(difference.lines), "note": difference.note}
+                changes["data"] = {
+                    "kind": difference.kind,
+                    "lines": list(difference.lines),
+                    "marks": difference.marks,
+                    "note": difference.note,
+                }
                 self.needs_charset |= difference.needs_charset
 
         if self._rules.acl and left.acls is not None and right.acls is not None:

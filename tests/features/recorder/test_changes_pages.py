@@ -45,7 +45,7 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))
     text = await site.text("/clusters/prod/changes")
     assert all(part in text for part in ("10.0.0.7:4711", "0x7", "Version 3", " began at "))
-    assert "<del>-   &#34;n&#34;: 1</del>" in text
+    assert "<del>-   &#34;n&#34;: <mark>1</mark></del>" in text
     assert "set -v 3 /a &#39;{&#34;n&#34;: 1}&#39;" in text
     assert "Initial state" not in text
     assert "Initial state" in await site.text("/clusters/prod/changes?path=/a&only=1")

@@ -139,11 +139,14 @@ class DataDifference(Fields):
     """The difference between the data of two znodes.
 
     kind: The format of the data, such as JSON, text or binary.
-    lines: The lines of a unified diff.
+    lines: The lines of a unified diff. In long lines, "…" stands for text that is left out.
+    marks: For each line, the start and the end of each part that its other version doesn't have, counted in
+        characters after the sign.
     note: What the diff doesn't show, in a sentence; may be empty.
     """
 
     lines: list[str]
+    marks: list[list[list[int]]]
 
 
 class AclDifference(Fields):

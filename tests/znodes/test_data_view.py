@@ -14,10 +14,12 @@ from zkdash.znodes.data_view import (
     _dump_to_text,
     build_data_view,
     build_data_view_async,
+    build_view_with_match,
     decompress,
     to_text,
 )
 from zkdash.znodes.formats import Dump
+from zkdash.znodes.patterns import MatchMode, compile_data_finder
 
 
 def test_empty_value_differs_from_no_value() -> None:
@@ -117,3 +119,25 @@ def test_other_invisible_characters_are_marked(text: str) -> None:
 
 def test_escaped_text_is_found_as_the_search_finds_it() -> None:
     assert list_spans(rb"pay: \u652F\u4ed8 or Z\u00dcrich", "支付")[1] == (r"\u652F\u4ed8", "found found--current")
+
+
+@pytest.mark.parametrize(
+    ("data", "text", "expected_view"),
+    [
+        (b'{"host":"a","port":8080}', '"port":8080', "json"),
+        (b'{"host":"a","port":8080}', '"port": 8080', "json"),
+        (b'{"host":"a","port":8080}', '"a","port"', "text"),
+        (b'{"ids":[1,2]}', "[1,2]", "text"),
+        (b"<a><b>1</b><c>2</c></a>", "</b><c>", "text"),
+        (b"url=jdbc\\:h2\nname=a\n", "jdbc\\:h2", "text"),
+    ],
+)
+async def test_page_shows_the_match_that_a_search_has_found(data: bytes, text: str, expected_view: str) -> None:
+    assert compile_data_finder(text, MatchMode.TEXT)(data)
+    shown = await build_view_with_match(data, TextPosition(find=text))
+    assert (shown.view, shown.page.matches.total) == (expected_view, 1)
+
+
+async def test_best_view_stays_if_no_view_has_a_match() -> None:
+    shown = await build_view_with_match(b'{"port":8080}', TextPosition(find='"port":9090'))
+    assert (shown.view, shown.lacks_match) == ("json", True)

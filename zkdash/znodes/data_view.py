@@ -40,6 +40,7 @@ MAX_HITS = 10_000
 MAX_STYLED_PIECES = 5_000
 """The maximum number of styled pieces on a page. Beyond that, invisible characters are still shown, but not styled."""
 HEX_SEARCH = re.compile(r"0x((?:[0-9a-f]{2}\s*)+)", re.IGNORECASE)
+AFTER_JSON_KEY = re.compile(r'(?<=":)(?=\S)')
 OFFSET_CHARS = 8
 NO_STYLE = ""
 INVISIBLE_STYLE = "unseen"
@@ -182,7 +183,8 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
         return text.count("\n", 0, offset) + 1
 
     folded_text = fold_case(text) if position.find else ""
-    hits = _Hits(folded_text, fold_case(spell_with_escapes(position.find)), position)  # as a search finds it
+    spaced = AFTER_JSON_KEY.sub(" ", position.find)  # formatted JSON has this space, and it's optional in a match
+    hits = _Hits(folded_text, fold_case(spell_with_escapes(spaced)), position)  # as a search finds it
 
     page_starts = _find_page_starts(text)
     page_index = bisect_right(page_starts, _choose_text_offset(text, position, hits)) - 1
@@ -402,6 +404,11 @@ class DataView:
         choices = [(name, description) for name, (_codec, description) in CHARSETS.items()]
         return (("auto", "Automatic"), *choices)
 
+    @property
+    def lacks_match(self) -> bool:
+        """Whether a text was searched for, and isn't in this view."""
+        return self.page is not None and self.page.matches is not None and not self.page.matches.total
+
 
 async def build_data_view_async(
     data: bytes | None, view: str | None, position: TextPosition, charset: str = ""
@@ -419,6 +426,15 @@ async def build_data_view_async(
         data_view = DataView(kind=HEX.noun, size=len(data), readings=(hex_only,), view=HEX.view)
         content = Dump(data, UNAVAILABLE_NOTE if isinstance(error, Unavailable) else TOO_COSTLY_NOTE)
     return await asyncio.to_thread(_add_body, position, data_view, content)
+
+
+async def build_view_with_match(data: bytes | None, position: TextPosition, charset: str = "") -> DataView:
+    """Return the best view, or the stored text if only that has a match. A search looks at the stored text."""
+    best = await build_data_view_async(data, None, position, charset)
+    if not best.lacks_match:
+        return best
+    as_text = await build_data_view_async(data, TEXT.view, position, charset)
+    return best if as_text.lacks_match else as_text
 
 
 _DECODED_TEXTS = LRUCache[tuple[bytes, str | None, str], tuple[DataView, Lines]](

@@ -75,6 +75,12 @@ def test_matches_are_highlighted_and_linked(zkdash: ZkDashProcess) -> None:
     assert "No matches" in page(zkdash, "/readings/lines", query="?find=%3Cscript%3E").text
 
 
+def test_match_in_the_stored_text_is_shown_unless_another_view_is_requested(zkdash: ZkDashProcess) -> None:
+    query = "?" + urlencode({"find": '{"a"'})
+    assert "1 of 1" in page(zkdash, "/readings/packed", query=query).text
+    assert "No matches" in page(zkdash, "/readings/packed", query=f"{query}&view=json").text
+
+
 def test_whole_format_view_is_available_as_plain_text(zkdash: ZkDashProcess) -> None:
     answer = page(zkdash, "/data/script", query="?text=1")
     assert (answer.body, answer.headers["content-type"]) == (SCRIPT, "text/plain; charset=utf-8")

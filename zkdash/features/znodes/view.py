@@ -76,7 +76,12 @@ async def read_znode_context(
     elif query.tab is Tab.STAT:
         quotas = await read_quotas(cluster, path)
 
-    data = await data_view.build_data_view_async(value, query.view, query.position, query.codec)
+    if query.view is None and query.position.find:
+        data = await data_view.build_view_with_match(value, query.position, query.codec)
+        if data.readings and data.view != data.readings[0].view:
+            query, line_notes = replace(query, view=View(data.view)), None  # the notes are for the best view's lines
+    else:
+        data = await data_view.build_data_view_async(value, query.view, query.position, query.codec)
     lines = Markup()
     if query.tab is Tab.DATA and data.page:
         lines = await _render_lines(data, line_notes or {})

@@ -28,7 +28,7 @@ MIN_NAME_CHARS_IN_BINARY = 4
 HARMLESS_VALUES = frozenset({"", "null", "true", "false", "~"})
 REFERENCE = re.compile(
     r"\$\{[\w.]+\}|\$[A-Z_]{3,}|%[A-Z_]{3,}%|\{\{[^{}\"']*\}\}"  # a placeholder: ${DB_PASSWORD}
-    r"|(?:~|[A-Z]:)?(?:[/\\][\w.-]+){2,}"  # a file
+    r"|(?:~|[A-Z]:)?(?:(?:/|\\(?!u[0-9A-Fa-f]{4}))[\w.-]+){2,}"  # a file, but not Unicode escapes
 )
 NUMBERS = re.compile(r"[\d.,%_]+")
 COOKIE = re.compile(r"(?:(?:set|http)_)?cookie")

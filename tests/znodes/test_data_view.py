@@ -8,6 +8,7 @@ import json
 import pytest
 
 from zkdash.common.invisible import escape_invisible
+from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.data_view import (
     TextPosition,
     View,
@@ -19,6 +20,8 @@ from zkdash.znodes.data_view import (
     to_text,
 )
 from zkdash.znodes.formats import Dump
+from zkdash.znodes.masking import mask
+from zkdash.znodes.masking.rules import compile_rules
 from zkdash.znodes.patterns import MatchMode, compile_data_finder
 
 
@@ -141,3 +144,29 @@ async def test_page_shows_the_match_that_a_search_has_found(data: bytes, text: s
 async def test_best_view_stays_if_no_view_has_a_match() -> None:
     shown = await build_view_with_match(b'{"port":8080}', TextPosition(find='"port":9090'))
     assert (shown.view, shown.lacks_match) == ("json", True)
+
+
+@pytest.mark.parametrize(
+    ("stored", "shown"),
+    [(r"\u540d\u79F0", "名称"), (r"\ud83d\udc4d \u003d", "👍 ="), (r"\\\u540d", r"\\名")]
+    + [(kept, kept) for kept in (r"\\u540d", r"\u0022\u005c\u000a\n", r"\u202e\u200b\u3164\u00a0", r"\ud83d \udc80")],
+)
+def test_formatted_json_shows_escapes_as_characters_unless_they_are_invisible(stored: str, shown: str) -> None:
+    data = f'["{stored}"]'.encode()
+    assert to_text(data, "json") == f'[\n  "{shown}"\n]'
+    assert json.loads(to_text(data, "json")) == json.loads(data)
+    assert to_text(data, "text") == data.decode()
+
+
+def test_secrets_stay_masked_when_escapes_are_decoded() -> None:
+    data = rb'{"\u0070assword": "\u79d8\u5bc6", "url": "db://a:\u79d8\u5bc6\u0040h", "\u540d": 1}'
+    shown = to_text(mask(data, "/a", compile_rules(MaskingConfig())), "json")
+    assert ("秘" in shown, "u79d8" in shown, '"名": 1' in shown) == (False, False, True)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_masked"), [(r"\u79d8\u5bc6", True), (r"\u00e9t\u00e9", True), (r"C:\users\key.txt", False)]
+)
+def test_password_of_escapes_is_not_taken_for_a_file(value: str, is_masked: bool) -> None:
+    data = f"password={value}".encode()
+    assert (mask(data, "/a", compile_rules(MaskingConfig())) != data) is is_masked

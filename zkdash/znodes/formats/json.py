@@ -1,19 +1,22 @@
-"""JSON (RFC 8259), indented without changing a token.
+"""JSON (RFC 8259), indented without changing a value.
 
 Parsing and writing JSON would round 12345678901234567890.5, drop the first of two equal keys and write 1e2 as 100.0.
-Therefore, only the white space between tokens is changed.
+Therefore, only the white space between tokens is changed, and Unicode escapes are shown as their characters.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from functools import lru_cache
 
 import orjson
 
-from zkdash.znodes.formats import Body, Confidence, Content, Format, Guess, Lines
+from zkdash.common.invisible import INVISIBLE_CHARACTERS
+from zkdash.znodes.formats import Confidence, Content, Format, Guess, Lines
 
 TOO_LONG_NOTE = "Too long to format, so it's shown as is."
+ESCAPES_NOTE = "Unicode escapes are decoded."
 MAX_INPUT_CHARS = 2 * 1024 * 1024
 MAX_OUTPUT_CHARS = 4 * 1024 * 1024
 MAX_INDENT = 40
@@ -21,6 +24,8 @@ MAX_ARRAY_LINE_CHARS = 100
 NUMBER_ARRAY = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
 INDENTED_NUMBER_ARRAY = re.compile(r"\[\n(?: +-?\d.*\n)+( *)\]")
 TOKEN = re.compile(rf'{NUMBER_ARRAY}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
+ESCAPE = re.compile(r"\\\\|\\u(?i:d[89ab]..\\ud[c-f]..|....)")
+"""An escaped backslash, which begins no further escape, or the Unicode escapes of one character."""
 
 
 def guess_json(content: Content) -> Guess | None:
@@ -29,11 +34,22 @@ def guess_json(content: Content) -> Guess | None:
     return Guess(Confidence.CERTAIN) if text and is_json(text) else None
 
 
-def show_json(content: Content) -> Body:
-    """Return the text indented by two spaces, or unchanged if it's too long."""
+def show_json(content: Content) -> Lines:
+    """Return the text indented by two spaces and with its Unicode escapes decoded, or unchanged if it's too long."""
     text = content.text or ""
     indented = indent_json(text)
-    return Lines(text, TOO_LONG_NOTE) if indented is None else Lines(indented)
+    if indented is None:
+        return Lines(text, TOO_LONG_NOTE)
+    decoded = ESCAPE.sub(lambda escape: _decode_escape(escape[0]), indented)
+    return Lines(decoded, "" if decoded == indented else ESCAPES_NOTE)
+
+
+@lru_cache(4096)
+def _decode_escape(escape: str) -> str:
+    """Return the character, unless it's invisible or JSON needs its escape."""
+    character: str = json.loads(f'"{escape}"')
+    is_visible = character.isprintable() and not INVISIBLE_CHARACTERS.match(character)
+    return character if is_visible and character not in '"\\' else escape
 
 
 JSON = Format("json", "JSON", "JSON", guess_json, show_json)

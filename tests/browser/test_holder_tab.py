@@ -43,6 +43,7 @@ def test_holder_tab_queries_servers_and_watchers_need_a_click(
     page.get_by_role("link", name="List watchers").click()
     expect(page.locator("#watchers table")).to_contain_text(hex_id(root_client.client_id[0]))
     expect(page).to_have_url(re.compile(r"\?tab=holder$"))
+    expect(page.locator("#watchers .tabs__count")).to_have_text("1")  # the pane's own watch isn't counted
 
 
 def test_holder_tab_keeps_its_content_when_the_znode_changes(

@@ -259,7 +259,7 @@ async def test_live_updates_and_their_differences_are_masked(tmp_path: Path, tre
         heard = ""
         async with asyncio.timeout(patience_s()):
             while "a=17" not in heard or "node-difference" not in heard:
-                heard += await viewer.receive_str()
+                heard += (await viewer.receive_str()).replace("<mark>", "").replace("</mark>", "")
         assert SECRET not in heard
 
 

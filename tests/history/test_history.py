@@ -142,7 +142,7 @@ async def test_rolled_up_samples_are_deleted_and_the_chart_stays(store: Store, c
     async with room(store, clock, keep_samples_s=3600) as there:
         await fill(there, 3, "zk1:2181", "zk2:2181")
         await there.history.run_upkeep()
-        assert await counts(store) == {0: 240 * 2, 60: 2 * 3, 900: 2}
+        assert await counts(store) == {0: 240 * 2, 60: 3 * 3, 900: 3}  # the cluster has its own blocks
         found = await there.history.series("prod", None, ["avg_latency"], START, clock.at)
         assert all(value is not None for value in found.series["zk2:2181", "avg_latency"])
 
@@ -154,7 +154,7 @@ async def test_each_level_expires_after_its_retention_time(store: Store, clock: 
         await there.history.run_upkeep()
         clock.at += 4 * HOUR_MS
         await there.history.run_upkeep()
-        assert await counts(store) == {0: 0, 900: 1}
+        assert await counts(store) == {0: 0, 900: 2}  # of the server and its cluster
         clock.at += 3 * DAY_MS
         await there.history.run_upkeep()
         assert await counts(store) == {0: 0}
@@ -289,7 +289,7 @@ async def test_writing_many_samples_does_not_block_the_event_loop(store: Store, 
     async with room(store, clock) as there:
         await fill(there, 2, *(f"zk{number}:2181" for number in range(3)))
         await there.history.run_upkeep()
-        assert (await counts(store))[60] == 6
+        assert (await counts(store))[60] == 2 * (3 + 1)
 
 
 def test_coarser_data_is_kept_longer_by_default() -> None:

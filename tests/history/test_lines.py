@@ -9,15 +9,10 @@ import pytest
 from tests.support.builders.samples import room, sample
 from tests.support.fakes.clock import Clock
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
-from zkdash.history.lines import Measure
+from zkdash.history.measures import Measure
 
 START = 1_750_000_000_000 // DAY_MS * DAY_MS
-MEASURES = (
-    Measure("connections", ("num_alive_connections",), is_summed=True),
-    Measure("latency", ("sync_latency",)),
-    Measure("znodes", ("znode_count",)),
-    Measure("fsync", ("sum_fsynctime", "cnt_fsynctime")),
-)
+MEASURES = tuple(map(Measure, ("num_alive_connections", "sync_latency", "znode_count", "fsynctime")))
 
 
 def build_minute(minute):
@@ -48,11 +43,11 @@ async def test_line_combines_the_servers_and_leaves_out_gaps(store, range_ms):
 
     lines = found["prod"]
     assert found["none"] == {}
-    assert (lines["connections"].average, lines["connections"].peak) == (10, 10)
-    assert (lines["latency"].average, lines["latency"].peak) == (pytest.approx(14, rel=0.1), 50)
-    assert (lines["znodes"].average, lines["znodes"].peak) == (85_037, 85_037)
-    assert lines["fsync"].peak == pytest.approx(4, rel=0.01)
+    assert (lines["num_alive_connections"].average, lines["num_alive_connections"].peak) == (10, 10)
+    assert (lines["sync_latency"].average, lines["sync_latency"].peak) == (pytest.approx(14, rel=0.1), 50)
+    assert (lines["znode_count"].average, lines["znode_count"].peak) == (85_037, 85_037)
+    assert lines["fsynctime"].peak == pytest.approx(4, rel=0.01)
 
-    grid, values = lines["connections"].grid, lines["connections"].values
+    grid, values = lines["num_alive_connections"].grid, lines["num_alive_connections"].values
     assert values[(START + MINUTE_MS - grid.start) // grid.step] == 10
     assert isnan(values[(START + 30 * MINUTE_MS - grid.start) // grid.step])

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
-from itertools import batched, chain
+from itertools import batched
 from typing import TYPE_CHECKING, Any
 
 from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
+from zkdash.common.priority import give_way
 from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.history import lines, rollups
+from zkdash.history.measures import Measure
 from zkdash.history.rollups import QUARTER_MS
 from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
@@ -36,7 +38,6 @@ _MAX_QUEUED_SAMPLES = 20_000
 _MIB = 1 << 20
 _STOP_DEADLINE_S = 2.0
 _FIRST_UPKEEP_DELAY_S = 20.0  # when zkdash starts, loading pages has priority
-_DEFAULT_POINTS = 600
 _MAX_POINTS = 2000
 _CLUSTERS_PER_QUERY = 10
 """The rows of many more would take much memory, and hold up the event loop."""
@@ -152,7 +153,7 @@ class HistoryService(Service):
         metrics: Collection[str],
         since: int,
         until: int,
-        points: int = _DEFAULT_POINTS,
+        points: int = rollups.DEFAULT_POINTS,
         *,
         stored_servers: Sequence[Row] | None = None,
     ) -> rollups.Series:
@@ -180,7 +181,12 @@ class HistoryService(Service):
                 until=until,
                 points=max(1, min(points, _MAX_POINTS)),
             )
-            return query, await self._read_rows(connection, query)
+            return query, await rollups.read_series_rows(
+                connection,
+                query,
+                oldest_at_by_step_s=self._upkeep.size.oldest,
+                rolled_up_until_by_server=self._upkeep.rolled_up_until,
+            )
 
         query, rows = await self._store.read(read)
         return await asyncio.to_thread(rollups.build_series, query, rows)
@@ -188,7 +194,7 @@ class HistoryService(Service):
     async def read_lines(
         self,
         clusters: Sequence[str],
-        measures: Collection[lines.Measure],
+        measures: Sequence[Measure],
         *,
         since: int,
         until: int,
@@ -198,32 +204,22 @@ class HistoryService(Service):
 
         A line combines these servers; by default all that the cluster had at the time.
         """
-        metrics = rollups.validate_metrics([*chain.from_iterable(measure.stored_metrics for measure in measures)])
+        since, oldest = max(0, since), self._upkeep.size.oldest
+        resolution = lines.choose_resolution(measures, since, until, oldest)
+        query = lines.LineQuery(measures=measures, servers=servers, since=since, until=until, resolution=resolution)
 
-        async def read(connection: Connection, batch: Sequence[str]) -> tuple[rollups.SeriesQuery, rollups.SeriesRows]:
-            server_rows = await server_history.find_servers_of_clusters(connection, batch)
-            query = rollups.SeriesQuery(
-                servers={row["id"]: row["cluster"] for row in server_rows if not servers or row["server"] in servers},
-                metrics=metrics,
-                since=max(0, since),
-                until=until,
-                points=_DEFAULT_POINTS,  # for the resolution of `series`
+        async def read(connection: Connection, batch: Sequence[str]) -> dict[str, lines.ClusterRows]:
+            rows = await lines.plan_pieces(
+                connection, query, batch, oldest_at_by_step_s=oldest, rolled_up_until_by_id=self._upkeep.rolled_up_until
             )
-            return query, await self._read_rows(connection, query)
+            await lines.read_rows(connection, measures, rows.values())
+            return rows
 
         lines_by_cluster: dict[str, dict[str, lines.Line]] = {cluster: {} for cluster in clusters}
-        for batch in batched(clusters, _CLUSTERS_PER_QUERY, strict=False):
-            query, rows = await self._store.read(read, batch)
-            lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, rows, measures)
+        for batch in batched(clusters if since < until else (), _CLUSTERS_PER_QUERY, strict=False):
+            await give_way()
+            lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, await self._store.read(read, batch))
         return lines_by_cluster
-
-    async def _read_rows(self, connection: Connection, query: rollups.SeriesQuery) -> rollups.SeriesRows:
-        return await rollups.read_series_rows(
-            connection,
-            query,
-            oldest_at_by_step_s=self._upkeep.size.oldest,
-            rolled_up_until_by_server=self._upkeep.rolled_up_until,
-        )
 
     def size(self) -> HistorySize:
         """The size of the history at the last check."""

@@ -87,7 +87,7 @@ def unpack_columns(block: bytes, metrics: Collection[str] | None = None) -> dict
     """Like `unpack`, without an object for each bucket."""
     opened = OpenBlock(block)
     names = [name for name in opened.metrics if metrics is None or name in metrics]
-    return {name: Columns(*(decode_columns([opened.get_column(name, column)]) for column in Column)) for name in names}
+    return {name: Columns(*(decode_column([opened.get_columns(name)], column) for column in Column)) for name in names}
 
 
 class OpenBlock:
@@ -107,19 +107,21 @@ class OpenBlock:
         if len(self._data) != self._header_bytes + len(self.metrics) * _COLUMNS_PER_METRIC * self._column_bytes:
             raise BrokenBlock("a block of another length than it says")
 
-    def get_column(self, metric: str, column: Column) -> bytes:
-        """Return a column of one of its `metrics`, for `decode_columns`."""
-        start = self._header_bytes + (self.metrics[metric] * _COLUMNS_PER_METRIC + column) * self._column_bytes
-        return self._data[start : start + self._column_bytes]
+    def get_columns(self, metric: str) -> bytes:
+        """Return the columns of one of its `metrics`, for `decode_column`."""
+        length = _COLUMNS_PER_METRIC * self._column_bytes
+        start = self._header_bytes + self.metrics[metric] * length
+        return self._data[start : start + length]
 
 
-def decode_columns(columns: Sequence[bytes]) -> array[float]:
-    """Return the numbers of equally long columns, one after the other. That's much faster than one at a time."""
-    count = len(columns[0]) // _FLOAT_BYTES
-    interleaved = bytearray(_FLOAT_BYTES * count * len(columns))
+def decode_column(columns_of_blocks: Sequence[bytes], column: Column) -> array[float]:
+    """Return a column of equally long blocks, one after the other. That's much faster than one at a time."""
+    count = len(columns_of_blocks[0]) // (_COLUMNS_PER_METRIC * _FLOAT_BYTES)
+    interleaved = bytearray(_FLOAT_BYTES * count * len(columns_of_blocks))
     for significance in range(_FLOAT_BYTES):
-        part = itemgetter(slice(significance * count, (significance + 1) * count))
-        interleaved[significance::_FLOAT_BYTES] = b"".join(map(part, columns))
+        start = (column * _FLOAT_BYTES + significance) * count
+        part = itemgetter(slice(start, start + count))
+        interleaved[significance::_FLOAT_BYTES] = b"".join(map(part, columns_of_blocks))
 
     numbers = array("f", interleaved)
     if sys.byteorder == "big":
@@ -128,8 +130,8 @@ def decode_columns(columns: Sequence[bytes]) -> array[float]:
 
 
 @cache
-def encode_unknown_column(bucket_count: int) -> bytes:
-    return _encode_column([math.nan] * bucket_count, drop_low_bits=False)
+def encode_unknown_columns(bucket_count: int) -> bytes:
+    return _encode_column([math.nan] * bucket_count, drop_low_bits=False) * _COLUMNS_PER_METRIC
 
 
 def _measure_header(data: bytes) -> int:

@@ -1,241 +1,285 @@
-"""Combine the history of a cluster's servers into one line, with its average and peak.
+"""Read the history of a cluster's servers as one line, with its average and peak.
 
-The servers are combined at the stored resolution, so the figures don't depend on how many points are drawn. Values are
-plain arrays with NaN for "no data": with an object for each, as in `rollups.Series`, many clusters would take seconds.
+A time range is put together from pieces: the coarsest resolution that is fine enough for most of it, and finer ones for
+its ends. All of them keep the peak of the samples, so it doesn't depend on how many points are drawn.
 """
 
 from __future__ import annotations
 
-from array import array
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import reduce
-from itertools import batched, compress, count, filterfalse
+from itertools import batched, filterfalse
 from math import isnan, nan
-from operator import add
-from typing import Any
+from typing import Any, NamedTuple
 
 from zkdash.common.priority import in_thread_slices
-from zkdash.history import rollups
-from zkdash.history.blocks import BrokenBlock, Column, OpenBlock, decode_columns, encode_unknown_column
-from zkdash.history.rollups import Grid, Resolution, SeriesQuery, SeriesRows
-from zkdash.store.server_history import Block
+from zkdash.common.spans import DAY_MS
+from zkdash.ensemble.samples import MAX_GAP_MS
+from zkdash.history import rollups, tracks
+from zkdash.history.measures import MAX_ROUND_MS, Measure, Rounds, list_stored_metrics
+from zkdash.history.rollups import MINUTES, QUARTERS, SAMPLES_STEP_S, SUMMARIES, Grid, Resolution, round_down, round_up
+from zkdash.history.tracks import SUMMARISED_MEASURES, StoredColumns, Track, Values
+from zkdash.store import server_history
+from zkdash.store.schema import Connection
+from zkdash.store.server_history import WHOLE_CLUSTER, Block, Extent
 
 MAX_POINTS = 300
-_AVERAGE_PRECISION = 1 / 1024
-"""Blocks round averages down by up to this fraction."""
-_UNKNOWN = array("f", [nan])
-_MAX_VALUE = 1e38
-"""Larger ones, which only a faulty server reports, don't fit into such an array."""
-Values = Sequence[float]
-_ColumnKey = tuple[str, Column]
-"""A metric, and one of its columns."""
-_ValuesByColumn = Mapping[_ColumnKey, Values]
-
-
-@dataclass(frozen=True, slots=True)
-class Measure:
-    """What a line shows: the sum of the servers if it `is_summed`, else the highest of them.
-
-    With two `stored_metrics`, a server's value is the first divided by the second.
-    """
-
-    name: str
-    stored_metrics: tuple[str, ...]
-    is_summed: bool = False
-
-    @property
-    def has_maximums(self) -> bool:
-        """Whether its peak is a stored maximum. Those of different servers or metrics have different times."""
-        return not self.is_summed and len(self.stored_metrics) == 1
-
-    def list_columns(self) -> list[_ColumnKey]:
-        columns = [(metric, Column.AVERAGE) for metric in self.stored_metrics]
-        if self.has_maximums:
-            columns.append((self.stored_metrics[0], Column.MAXIMUM))
-        return columns
+_MIN_RANGE_FOR_SUMMARIES_MS = 25 * DAY_MS
+"""From here on, they have at least 200 points."""
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """The highest value in each interval of the grid, NaN without data. The average leaves out gaps."""
+    """The highest value in each interval of the grid, NaN without data. The average leaves out gaps.
+
+    The true peak is between `peak` and `ceiling`. They only differ if it has to be estimated from the servers' blocks.
+    """
 
     grid: Grid
     values: Values
     average: float
     peak: float
+    ceiling: float
 
 
-def build_lines(query: SeriesQuery, rows: SeriesRows, measures: Collection[Measure]) -> dict[str, dict[str, Line]]:
-    """Return the lines with data by cluster and measure. `query.servers` has their clusters. Run it in a thread."""
-    histories = {server: _ServerHistory(rows.samples_since[server]) for server in query.servers}
-    for block in rows.blocks:
-        histories[block.server_id].blocks.append(block)
-    for sample in rows.samples:
-        histories[sample[0]].samples.append(sample)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LineQuery:
+    """A query for since <= time < until (UTC ms). Empty `servers` mean all. `resolution` is the coarsest to use."""
 
-    histories_by_cluster = defaultdict(list)
-    for server, history in histories.items():
-        if history.blocks or history.samples:
-            histories_by_cluster[query.servers[server]].append(history)
-    return {
-        cluster: _build_cluster_lines(query, rows.resolution, servers, measures)
-        for cluster, servers in histories_by_cluster.items()
-    }
+    measures: Sequence[Measure]
+    servers: Collection[str]
+    since: int
+    until: int
+    resolution: Resolution | None
 
 
-class _ServerHistory:
-    """The stored rows of a server, sorted by time. From `samples_since` on, its samples count."""
+class Piece(NamedTuple):
+    """A part of a time range, and the resolution in which it's read; None for the samples."""
 
-    def __init__(self, samples_since: int) -> None:
-        self.samples_since = samples_since
-        self.blocks: list[Block] = []
-        self.samples: list[tuple[Any, ...]] = []
-
-    def list_times(self, block_span_ms: int) -> list[int]:
-        """Return times between which all of its data lies."""
-        times = []
-        if self.blocks:
-            times += [self.blocks[0].at, self.blocks[-1].at + block_span_ms]
-        if self.samples:
-            times += [self.samples[0][1], self.samples[-1][1] + 1]
-        return times
-
-    def read(
-        self, query: SeriesQuery, resolution: Resolution | None, grid: Grid, columns: Collection[_ColumnKey]
-    ) -> _ValuesByColumn:
-        """Return those of the columns that it has, on a grid with the stored step."""
-        values_by_column: dict[_ColumnKey, array[float]] = defaultdict(lambda: _UNKNOWN * grid.intervals)
-        if resolution and self.blocks:
-            offset = (self.blocks[0].at - grid.start) // grid.step
-            for key, encoded in self._collect_columns(resolution, columns).items():
-                _copy_into(values_by_column[key], offset, decode_columns(encoded))
-
-        for metric_index, metric in enumerate(query.metrics):
-            points = rollups.extract_points(metric, metric_index, self.samples)
-            for index, values in self._group_by_interval(points, grid).items():
-                values_by_column[metric, Column.AVERAGE][index] = sum(values) / len(values)
-                if (metric, Column.MAXIMUM) in columns:
-                    values_by_column[metric, Column.MAXIMUM][index] = max(values)
-        return values_by_column
-
-    def _collect_columns(self, resolution: Resolution, keys: Collection[_ColumnKey]) -> dict[_ColumnKey, list[bytes]]:
-        """Return the columns from the first block to the last, with unknown ones where a block lacks them."""
-        first_at = self.blocks[0].at
-        block_count = (self.blocks[-1].at - first_at) // resolution.span_ms + 1
-        unknown = encode_unknown_column(resolution.buckets_per_block)
-        columns: dict[_ColumnKey, list[bytes]] = defaultdict(lambda: [unknown] * block_count)
-        for block in in_thread_slices(self.blocks):
-            try:
-                opened = OpenBlock(block.data)
-            except BrokenBlock:
-                continue
-            index = (block.at - first_at) // resolution.span_ms
-            for key in keys:
-                if key[0] in opened.metrics and opened.bucket_count == resolution.buckets_per_block:
-                    columns[key][index] = opened.get_column(*key)
-        return columns
-
-    def _group_by_interval(self, points: rollups.Points, grid: Grid) -> dict[int, list[float]]:
-        start, step, _intervals = grid
-        values_by_index = defaultdict(list)
-        for at, value in points:
-            if value is not None and 0 <= value < _MAX_VALUE and at >= self.samples_since:  # -1 is no value
-                values_by_index[(at - start) // step].append(value)
-        return values_by_index
+    resolution: Resolution | None
+    since: int
+    until: int
 
 
-def _copy_into(target: array[float], offset: int, values: array[float]) -> None:
-    """Overwrite an array from `offset` on, leaving out what lies beyond its ends."""
-    if offset < 0 or offset + len(values) > len(target):
-        values = values[max(-offset, 0) : max(len(target) - offset, 0)]
-        offset = max(offset, 0)
-    target[offset : offset + len(values)] = values
+@dataclass(slots=True)
+class ClusterRows:
+    """The stored data of a cluster for a query. `own_id` is that of its own blocks; None if they don't apply."""
+
+    server_ids: list[int]
+    own_id: int | None
+    pieces: list[Piece]
+    blocks: dict[tuple[Piece, int], list[Block]] = field(default_factory=lambda: defaultdict(list))
+    samples: dict[Piece, list[tuple[Any, ...]]] = field(default_factory=lambda: defaultdict(list))
+
+    def list_ids(self, piece: Piece) -> list[int]:
+        """Return whose rows a piece needs."""
+        own_ids = [] if self.own_id is None or piece.resolution is None else [self.own_id]
+        return own_ids if piece.resolution is SUMMARIES else [*self.server_ids, *own_ids]
 
 
-def _build_cluster_lines(
-    query: SeriesQuery,
-    resolution: Resolution | None,
-    histories: Sequence[_ServerHistory],
-    measures: Collection[Measure],
-) -> dict[str, Line]:
-    samples, times, columns = [], [], set()
-    for history in histories:
-        samples += history.samples
-        times += history.list_times(resolution.span_ms if resolution else 0)
-    for measure in measures:
-        columns.update(measure.list_columns())
+def choose_resolution(
+    measures: Collection[Measure], since: int, until: int, oldest_at_by_step_s: Mapping[int, int]
+) -> Resolution | None:
+    """Return the resolution of the servers' own charts, or SUMMARIES for a long range."""
+    if until - since >= _MIN_RANGE_FOR_SUMMARIES_MS and set(measures) <= set(SUMMARISED_MEASURES):
+        return SUMMARIES
+    return rollups.choose_resolution(since, until, rollups.DEFAULT_POINTS, oldest_at_by_step_s)
 
-    since, until = max(query.since, min(times)), min(query.until, max(times))  # the range may be a thousand years
-    if until <= since:
-        return {}
-    step_ms = resolution.step_ms if resolution else rollups.estimate_sample_interval_ms(samples)
-    stored_grid = rollups.align_grid(since, until, step=step_ms)
-    drawn_grid = rollups.build_grid(query.since, query.until, MAX_POINTS, step_ms)
 
-    servers = [history.read(query, resolution, stored_grid, columns) for history in histories]
-    lines = {each.name: _build_line(each, servers, stored_grid, drawn_grid) for each in in_thread_slices(measures)}
+async def plan_pieces(
+    connection: Connection,
+    query: LineQuery,
+    clusters: Collection[str],
+    *,
+    oldest_at_by_step_s: Mapping[int, int],
+    rolled_up_until_by_id: Mapping[int, int],
+) -> dict[str, ClusterRows]:
+    """Return what has to be read for each cluster that has a history."""
+    id_by_name_by_cluster: dict[str, dict[str, int]] = defaultdict(dict)
+    for row in await server_history.find_servers_of_clusters(connection, clusters):
+        id_by_name_by_cluster[row["cluster"]][row["server"]] = row["id"]
+
+    async def find_extents(resolution: Resolution) -> dict[int | None, Extent]:
+        return {
+            each.server_id: each for each in await server_history.find_extents(connection, resolution.step_s, clusters)
+        }
+
+    extents = await find_extents(MINUTES) if query.resolution else {}
+    summaries = await find_extents(SUMMARIES) if query.resolution is SUMMARIES else {}
+
+    rows_by_cluster = {}
+    for cluster, id_by_name in id_by_name_by_cluster.items():
+        own_id = id_by_name.pop(WHOLE_CLUSTER, None)
+        server_ids = [each for name, each in id_by_name.items() if not query.servers or name in query.servers]
+
+        samples_since = query.since
+        if query.resolution:
+            last_block_at = extents[own_id].last_block_at if own_id in extents else None  # it may be incomplete
+            rolled_up_until = rolled_up_until_by_id.get(own_id or 0, last_block_at or 0)
+            samples_since = _find_start_of_samples(query, rolled_up_until, filter(None, map(extents.get, server_ids)))
+
+        if len(server_ids) < len(id_by_name):
+            own_id = None
+        pieces = _cover_with_blocks(query, samples_since, summaries.get(own_id), oldest_at_by_step_s)
+        if samples_since < query.until:
+            pieces.append(Piece(None, samples_since, query.until))
+        rows_by_cluster[cluster] = ClusterRows(server_ids, own_id, pieces)
+    return rows_by_cluster
+
+
+def _find_start_of_samples(query: LineQuery, rolled_up_until: int, servers: Iterable[Extent]) -> int:
+    """Return the time in the range from which the samples are used, because they may not be rolled up yet."""
+    first_times = [each.first_sample_at for each in servers if each.first_sample_at is not None]
+    if not first_times:
+        return query.until
+    return min(max(query.since, rolled_up_until, round_down(min(first_times), QUARTERS.step_ms)), query.until)
+
+
+def _cover_with_blocks(
+    query: LineQuery, until: int, summaries: Extent | None, oldest_at_by_step_s: Mapping[int, int]
+) -> list[Piece]:
+    """Return the pieces from the start of the range to `until`."""
+    if query.resolution is not SUMMARIES:
+        return _cover(Piece(query.resolution, query.since, until), oldest_at_by_step_s)
+
+    start = end = until
+    if summaries and summaries.first_block_at is not None and summaries.last_block_at is not None:
+        start = max(round_up(query.since, SUMMARIES.step_ms), summaries.first_block_at)
+        end = min(round_down(until, SUMMARIES.step_ms), summaries.last_block_at + SUMMARIES.span_ms)
+    if start >= end:
+        return _cover(Piece(QUARTERS, query.since, until), oldest_at_by_step_s)
+    return [
+        *_cover(Piece(QUARTERS, query.since, start), oldest_at_by_step_s),
+        Piece(SUMMARIES, start, end),
+        *_cover(Piece(QUARTERS, end, until), oldest_at_by_step_s),
+    ]
+
+
+def _cover(piece: Piece, oldest_at_by_step_s: Mapping[int, int]) -> list[Piece]:
+    """Split off the ends that lie within a bucket, as far as a finer resolution still has them."""
+    resolution, since, until = piece
+    if since >= until:
+        return []
+    if resolution is None:
+        return [piece]
+
+    finer = MINUTES if resolution is QUARTERS else None
+    finer_since = oldest_at_by_step_s.get(finer.step_s if finer else SAMPLES_STEP_S, until)
+    last_bucket_at = max(round_down(until, resolution.step_ms), since)
+    end = last_bucket_at if finer_since <= last_bucket_at else until
+    start = min(round_up(since, resolution.step_ms), end) if finer_since <= since else since
+    return [
+        *_cover(Piece(finer, since, start), oldest_at_by_step_s),
+        *([Piece(resolution, start, end)] if start < end else []),
+        *_cover(Piece(finer, end, until), oldest_at_by_step_s),
+    ]
+
+
+async def read_rows(connection: Connection, measures: Sequence[Measure], clusters: Iterable[ClusterRows]) -> None:
+    """Add the blocks and samples of their pieces to these clusters. Most have the same pieces, and share the query."""
+    cluster_by_id_by_piece: dict[Piece, dict[int, ClusterRows]] = defaultdict(dict)
+    for cluster in clusters:
+        for piece in cluster.pieces:
+            cluster_by_id_by_piece[piece] |= dict.fromkeys(cluster.list_ids(piece), cluster)
+
+    columns = list_stored_metrics(measures)
+    for piece, cluster_by_id in cluster_by_id_by_piece.items():
+        resolution, since, until = piece
+        ids = list(cluster_by_id)
+        if resolution is None:  # the first rate needs an earlier sample, and the last round later ones
+            samples = await server_history.read_samples(
+                connection, ids, columns, since - MAX_GAP_MS, until + MAX_ROUND_MS
+            )
+            for sample in samples:
+                cluster_by_id[sample[0]].samples[piece].append(sample)
+        else:
+            since = round_down(since, resolution.span_ms)
+            for block in await server_history.find_blocks(connection, ids, resolution.step_s, since=since, until=until):
+                cluster_by_id[block.server_id].blocks[piece, block.server_id].append(block)
+
+
+def build_lines(query: LineQuery, rows_by_cluster: Mapping[str, ClusterRows]) -> dict[str, dict[str, Line]]:
+    """Return the lines with data by cluster and measure. Run it in a thread."""
+    return {cluster: _build_cluster_lines(query, rows) for cluster, rows in in_thread_slices(rows_by_cluster.items())}
+
+
+def _build_cluster_lines(query: LineQuery, rows: ClusterRows) -> dict[str, Line]:
+    if query.resolution:
+        step_ms, sample_step_ms = query.resolution.step_ms, MINUTES.step_ms
+    else:
+        step_ms = sample_step_ms = rollups.estimate_sample_interval_ms(rows.samples[rows.pieces[0]])
+    grid = rollups.build_grid(query.since, query.until, MAX_POINTS, step_ms)
+
+    tracks_by_measure = defaultdict(list)
+    for piece in rows.pieces:
+        if piece.resolution:
+            found = build_tracks_of_blocks(query.measures, rows, piece)
+        else:
+            found = _build_tracks_of_samples(query.measures, rows.samples[piece], piece, sample_step_ms)
+        for measure, track in found.items():
+            tracks_by_measure[measure].append(track)
+
+    lines = {measure.name: _build_line(each, grid) for measure, each in in_thread_slices(tracks_by_measure.items())}
     return {name: line for name, line in lines.items() if line is not None}
 
 
-def _build_line(measure: Measure, servers: Sequence[_ValuesByColumn], stored: Grid, drawn: Grid) -> Line | None:
+def build_tracks_of_blocks(measures: Sequence[Measure], rows: ClusterRows, piece: Piece) -> dict[Measure, Track]:
+    resolution, since, until = piece
+    times = [block.at for each in rows.list_ids(piece) for block in rows.blocks[piece, each]]
+    if resolution is None or not times:
+        return {}
+    since, until = max(since, min(times)), min(until, max(times) + resolution.span_ms)  # it may be a thousand years
+    grid = rollups.align_grid(since, until, step=resolution.step_ms)
+
+    def open_blocks(owner_id: int | None, names: Iterable[str]) -> StoredColumns:
+        return StoredColumns([] if owner_id is None else rows.blocks[piece, owner_id], resolution, grid, names)
+
+    if resolution is SUMMARIES:
+        names = [name for measure in measures for name in tracks.list_names_in_summaries(measure)]
+        return tracks.read_summaries(measures, open_blocks(rows.own_id, names))
+    servers = [open_blocks(each, tracks.list_names_in_server_blocks(measures)) for each in rows.server_ids]
+    cluster = open_blocks(rows.own_id, tracks.list_names_in_cluster_blocks(measures))
+    return tracks.combine_blocks(measures, cluster, servers)
+
+
+def _build_tracks_of_samples(
+    measures: Sequence[Measure], samples: Sequence[tuple[Any, ...]], piece: Piece, step_ms: int
+) -> dict[Measure, Track]:
+    times = [sample[1] for sample in samples if piece.since <= sample[1] < piece.until]
+    if not times:
+        return {}
+    grid = rollups.align_grid(min(times), max(times) + 1, step=step_ms)
+    rounds = Rounds(samples, list_stored_metrics(measures))
+    return {
+        measure: Track.of_buckets(grid, rounds.to_buckets(measure, grid, since=piece.since, until=piece.until))
+        for measure in in_thread_slices(measures)
+    }
+
+
+def _build_line(parts: Sequence[Track], grid: Grid) -> Line | None:
     """Return None if there's no data."""
-    columns = [(metric, Column.AVERAGE) for metric in measure.stored_metrics]
-    servers = [server for server in servers if all(column in server for column in columns)]
-    if not servers:
+    figures = [each for track in parts if (each := track.sum_up())]
+    if not figures:
         return None
-
-    averages_of_servers = [reduce(_divide, (server[column] for column in columns)) for server in servers]
-    averages = reduce(_add if measure.is_summed else _take_higher, averages_of_servers)
-    average = _find_mean(averages)
-    if isnan(average):
-        return None
-
-    highs = averages
-    if measure.has_maximums:
-        highs = reduce(_take_higher, (server[measure.stored_metrics[0], Column.MAXIMUM] for server in servers))
-        mean_of_highs = _find_mean(highs)
-        if mean_of_highs <= average * (1 + _AVERAGE_PRECISION):
-            average = mean_of_highs  # or 85,037 znodes that never change would be 84,992 on average
-
-    values = _keep_highest(highs, stored, drawn)
-    return Line(drawn, values, average=average, peak=max(filterfalse(isnan, values)))
-
-
-def _divide(sums: Values, counts: Values) -> Values:
-    return [total / number if number > 0 else nan for total, number in zip(sums, counts, strict=True)]
-
-
-def _add(first: Values, second: Values) -> Values:
-    totals = list(map(add, first, second, strict=True))
-    for index in _find_gaps(totals):
-        totals[index] = second[index] if isnan(first[index]) else first[index]
-    return totals
-
-
-def _take_higher(first: Values, second: Values) -> Values:
-    return [one if one >= other or isnan(other) else other for one, other in zip(first, second, strict=True)]
-
-
-def _find_gaps(values: Iterable[float]) -> Iterator[int]:
-    return compress(count(), map(isnan, values))
-
-
-def _find_mean(values: Values) -> float:
-    total = sum(values)
-    if not isnan(total):
-        return total / len(values)
-    known = [*filterfalse(isnan, values)]
-    return sum(known) / len(known) if known else nan
+    return Line(
+        grid,
+        values=reduce(tracks.take_higher, (_keep_highest(track.peaks, track.grid, grid) for track in parts)),
+        average=sum(each.average * each.covered_ms for each in figures) / sum(each.covered_ms for each in figures),
+        peak=max(each.peak for each in figures),
+        ceiling=max(each.ceiling for each in figures),
+    )
 
 
 def _keep_highest(values: Values, narrow: Grid, wide: Grid) -> Values:
     """Return the highest value in each interval of a wider grid."""
     first_index, offset_ms = divmod(narrow.start - wide.start, wide.step)
-    groups = list(batched([nan] * (offset_ms // narrow.step) + list(values), wide.step // narrow.step, strict=False))
+    per_group = wide.step // narrow.step
+    first_length = per_group - offset_ms // narrow.step
+    groups = [values[:first_length], *batched(values[first_length:], per_group, strict=False)]
     highs = list(map(max, groups))
-    for index in _find_gaps(highs):  # max() only returns NaN if it comes first
+    for index in tracks.find_gaps(highs):  # max() only returns NaN if it comes first
         highs[index] = max(filterfalse(isnan, groups[index]), default=nan)
 
     return [nan] * first_index + highs + [nan] * (wide.intervals - first_index - len(highs))

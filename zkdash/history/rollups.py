@@ -26,7 +26,10 @@ Points = Iterable[tuple[int, float | None]]
 QUARTER_MS = 15 * MINUTE_MS
 SAMPLES_STEP_S = 0
 """Stands for the samples themselves where resolutions are keyed by their step in seconds."""
+DEFAULT_POINTS = 600
 _MIN_STEP_MS = 1000
+_MIN_RATE_SPAN_MS = 250
+"""A full probe may follow a stored change of state at once. Its own packet within 2 ms isn't 500 requests a second."""
 # The indexes in a row of samples.
 _SERVER_ID_COLUMN = 0
 _AT_COLUMN = 1
@@ -43,7 +46,7 @@ def compute_rates(
     """
     known_points = ((at, value) for at, value in points if value is not None)
     for (before_at, before), (at, value) in pairwise(known_points):
-        if 0 < at - before_at <= MAX_GAP_MS and (begins_at_0 or value >= before):
+        if _MIN_RATE_SPAN_MS <= at - before_at <= MAX_GAP_MS and (begins_at_0 or value >= before):
             yield at, compute_counter_increase(before, value) * 1000 / (at - before_at)
 
 
@@ -137,6 +140,8 @@ class Resolution:
 
 MINUTES = Resolution(MINUTE_MS, HOUR_MS)
 QUARTERS = Resolution(QUARTER_MS, DAY_MS)
+SUMMARIES = Resolution(3 * HOUR_MS, 4 * DAY_MS)
+"""Only for the lines of whole clusters. They are computed from the quarters, so that a long range is quick to read."""
 # Charts use the coarsest resolution that still has nearly as many points as requested.
 _MAX_MS_PER_POINT_FOR_SAMPLES = 30_000
 _MAX_MS_PER_POINT_FOR_MINUTES = 5 * MINUTE_MS
@@ -174,6 +179,11 @@ class Grid(NamedTuple):
     step: int
     intervals: int
 
+    def find_indexes(self, since: int, until: int) -> slice:
+        """Return the intervals that overlap a range."""
+        first, end = (since - self.start) // self.step, _divide_rounding_up(until - self.start, self.step)
+        return slice(max(first, 0), max(end, 0))
+
 
 def build_grid(since: int, until: int, points: int, unit_ms: int) -> Grid:
     """Return at most `points` (at least 2) intervals that cover a range. Their step is a multiple of `unit_ms`."""
@@ -193,6 +203,14 @@ def align_grid(since: int, until: int, *, step: int) -> Grid:
     """Return the intervals that overlap a range, each beginning at a multiple of `step`."""
     start = since // step * step
     return Grid(start, step, intervals=max(1, _divide_rounding_up(until - start, step)))
+
+
+def round_down(at: int, step_ms: int) -> int:
+    return at // step_ms * step_ms
+
+
+def round_up(at: int, step_ms: int) -> int:
+    return _divide_rounding_up(at, step_ms) * step_ms
 
 
 def _divide_rounding_up(dividend: int, divisor: int) -> int:
@@ -227,7 +245,7 @@ def add_samples_to_block(
 
     `rows` are (server, at, *the columns of CHARTED). They may start before `since`, to calculate the first rate.
     """
-    stored = {} if block is None else _unpack_or_ignore(block)
+    stored = unpack_or_ignore(block)
 
     merged: dict[str, Buckets] = {}
     for index, metric in enumerate(CHARTED_METRICS):
@@ -244,15 +262,15 @@ def add_samples_to_block(
 
 def merge_blocks(older: bytes, newer: bytes) -> bytes:
     """Return a block with the buckets of two that cover the same time. Where both have one, the newer counts."""
-    merged = _unpack_or_ignore(older)
-    for metric, buckets in _unpack_or_ignore(newer).items():
+    merged = unpack_or_ignore(older)
+    for metric, buckets in unpack_or_ignore(newer).items():
         merged[metric] = [new or old for new, old in zip(buckets, merged.get(metric, buckets), strict=True)]
     return pack(merged)
 
 
-def _unpack_or_ignore(block: bytes) -> dict[str, Buckets]:
+def unpack_or_ignore(block: bytes | None) -> dict[str, Buckets]:
     try:
-        return unpack(block)
+        return unpack(block) if block else {}
     except BrokenBlock:
         return {}
 
@@ -340,7 +358,7 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
     series: dict[tuple[str, str], Sequence[Bucket | None]] = {}
     for server, name in query.servers.items():
         mergers = {metric: BucketMerger(grid, unit_ms) for metric in query.metrics}
-        _merge_blocks((block for block in rows.blocks if block.server_id == server), mergers)
+        _merge_blocks(query, (block for block in rows.blocks if block.server_id == server), mergers, unit_ms)
 
         for index, metric in enumerate(in_thread_slices(query.metrics)):
             all_points = extract_points(metric, index, samples_by_server[server])
@@ -358,12 +376,18 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
     return Series(times, series, step_ms=grid.step, rolled=resolution is not None)
 
 
-def _merge_blocks(blocks: Iterable[server_history.Block], merger_by_metric: Mapping[str, BucketMerger]) -> None:
-    """Unpack one block at a time: a year of them would take hundreds of megabytes."""
+def _merge_blocks(
+    query: SeriesQuery, blocks: Iterable[server_history.Block], mergers: Mapping[str, BucketMerger], step_ms: int
+) -> None:
+    """Unpack one block at a time: a year of them would take hundreds of megabytes.
+
+    The grid may be much wider than the range, and its first and last interval mustn't have a peak from outside.
+    """
     for block in in_thread_slices(blocks):
+        in_range = Grid(block.at, step_ms, 0).find_indexes(query.since, query.until)
         with suppress(BrokenBlock):
-            for metric, columns in unpack_columns(block.data, merger_by_metric).items():
-                merger_by_metric[metric].add(block.at, columns)
+            for metric, columns in unpack_columns(block.data, mergers).items():
+                mergers[metric].add(block.at + in_range.start * step_ms, Columns(*(each[in_range] for each in columns)))
 
 
 def estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:

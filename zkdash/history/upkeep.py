@@ -3,24 +3,34 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 
-from zkdash.common.priority import give_way
+from zkdash.common.priority import give_way, in_thread_slices
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.config.store import SamplesConfig
 from zkdash.ensemble.samples import CHARTED_METRICS, MAX_GAP_MS
+from zkdash.history import lines
+from zkdash.history.measures import COMBINED_MEASURES, MAX_ROUND_MS, Rounds, add_rounds_to_block, list_stored_metrics
 from zkdash.history.rollups import (
     MINUTES,
     QUARTER_MS,
     QUARTERS,
     SAMPLES_STEP_S,
+    SUMMARIES,
     Resolution,
     add_samples_to_block,
     get_column_name,
     merge_blocks,
+    round_down,
+    round_up,
 )
+from zkdash.history.tracks import SUMMARISED_MEASURES, pack_summary
 from zkdash.store import BATCH, Store, renames, server_history
+from zkdash.store.schema import Connection
+from zkdash.store.server_history import WHOLE_CLUSTER, Extent
 
 WRITE_DELAY_MS = 20_000
 """How long after the end of a quarter of an hour its last samples may still be written."""
@@ -31,6 +41,12 @@ _SAMPLE_ROW_BYTES = 200
 _BLOCK_ROW_BYTES = 160
 """The estimated size of a block's row without its data."""
 _CHARTED_COLUMNS = tuple(get_column_name(metric) for metric in CHARTED_METRICS)
+_COMBINED_METRICS = list_stored_metrics(COMBINED_MEASURES)
+_SUMMARY_DELAY_MS = 6 * HOUR_MS
+"""A summary is only written once, so it waits for samples that were queued while the store failed."""
+_SUMMARIES_PER_TRANSACTION = 8
+_Blocks = dict[tuple[Resolution, int], bytes | None]
+"""The blocks of a server or a cluster, by resolution and start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +65,7 @@ class Upkeep:
     def __init__(self, store: Store, config: SamplesConfig, now: Callable[[], int]) -> None:
         self.size = HistorySize(limit=config.max_bytes)
         self.rolled_up_until: dict[int, int] = {}
-        """The time (UTC ms) up to which each server's samples are rolled up, by its id."""
+        """The time (UTC ms) up to which each server's samples, or a whole cluster's, are rolled up, by its id."""
 
         self._store = store
         self._config = config
@@ -74,65 +90,118 @@ class Upkeep:
             await self._roll_up_new_samples()
             await self._delete_expired_data()
             await self._enforce_size_limit()
+            await self._update_summaries()
 
     async def move_servers(self, former_name: str, name: str) -> None:
         """Add the servers of a cluster's former name, with all their data, to those of its new one."""
         async with self._lock:
-            for server in await self._store.read(server_history.find_servers, former_name):
+            # The summaries are computed again, from the blocks of both names.
+            await self._store.write(server_history.delete_blocks_of_clusters, [former_name, name], SUMMARIES.step_s)
+            for server in await self._store.read(server_history.find_servers_of_clusters, [former_name]):
                 await give_way()
                 await self._store.write(renames.move_server, server, name, merge_blocks)
 
     async def _roll_up_new_samples(self) -> None:
-        complete_until = _round_down(self._now() - WRITE_DELAY_MS, QUARTER_MS)
-        for extent in await self._store.read(server_history.find_extents, MINUTES.step_s):
-            if extent.first_sample_at is None or extent.last_sample_at is None:
-                continue
-            if extent.first_sample_at >= complete_until:
-                continue
+        complete_until = round_down(self._now() - WRITE_DELAY_MS, QUARTER_MS)
+        extents = await self._store.read(server_history.find_extents, MINUTES.step_s)
+        sampled = _group_by_cluster(extent for extent in extents if extent.first_sample_at is not None)
+        own_ids = await self._find_or_create_own_ids(sampled)
+        last_block_times = {extent.server_id: extent.last_block_at for extent in extents}
 
-            first_hour = max(extent.last_block_at or 0, _round_down(extent.first_sample_at, HOUR_MS))
-            for hour in range(first_hour, min(complete_until, extent.last_sample_at + 1), HOUR_MS):
+        def list_due_hours(owner_id: int, servers: Sequence[Extent]) -> Iterator[tuple[int, int]]:
+            """Yield the start of each hour, and the time until which it's complete."""
+            first_at = min(server.first_sample_at or 0 for server in servers)
+            last_at = max(server.last_sample_at or 0 for server in servers)
+            first_hour = max(last_block_times.get(owner_id) or 0, round_down(first_at, HOUR_MS))
+            for hour in range(first_hour, min(complete_until, last_at + 1), HOUR_MS):
                 until = min(hour + HOUR_MS, complete_until)
-                if self.rolled_up_until.get(extent.server_id, 0) < until:
-                    await self._roll_up_hour(extent.server_id, hour, until)
+                if max(self.rolled_up_until.get(owner_id, 0), first_at) < until:
+                    yield hour, until
 
-    async def _roll_up_hour(self, server_id: int, hour: int, until: int) -> None:
-        """Merge the samples of one hour into its block of minutes, and into its day's block of quarters."""
+        for cluster, servers in sampled.items():
+            for server in servers:
+                for hour, until in list_due_hours(server.server_id, [server]):
+                    await self._roll_up_server(server.server_id, hour, until)
+            # The cluster comes last, because its lines rely on the servers' blocks as far as it's rolled up.
+            for hour, until in list_due_hours(own_ids[cluster], servers):
+                await self._roll_up_cluster(own_ids[cluster], [server.server_id for server in servers], hour, until)
+
+    async def _find_or_create_own_ids(self, clusters: Iterable[str]) -> dict[str, int]:
+        keys = [(cluster, WHOLE_CLUSTER) for cluster in clusters]
+        ids = await self._store.write(server_history.find_or_create_server_ids, keys) if keys else {}
+        return {cluster: ids[cluster, name] for cluster, name in keys}
+
+    async def _roll_up_server(self, server_id: int, hour: int, until: int) -> None:
         await give_way()
-        block_starts = {resolution: _round_down(hour, resolution.span_ms) for resolution in (MINUTES, QUARTERS)}
-
-        blocks: dict[Resolution, bytes | None] = {}
         async with self._store.connect() as connection:
             samples = await server_history.read_samples(
                 connection, [server_id], _CHARTED_COLUMNS, hour - MAX_GAP_MS, until
             )
-            for resolution, at in block_starts.items():
-                stored = await server_history.find_blocks(
-                    connection, [server_id], resolution.step_s, since=at, until=at + 1
-                )
-                blocks[resolution] = stored[0].data if stored else None
+            blocks = await _find_blocks_of_hour(connection, server_id, hour)
 
-        for resolution, at in block_starts.items():
-            blocks[resolution] = await asyncio.to_thread(
-                add_samples_to_block, blocks[resolution], resolution, block_at=at, rows=samples, since=hour, until=until
+        for (resolution, at), data in blocks.items():
+            blocks[resolution, at] = await asyncio.to_thread(
+                add_samples_to_block, data, resolution, block_at=at, rows=samples, since=hour, until=until
             )
-
-        async with self._store.begin() as connection:
-            for resolution, data in blocks.items():
-                if data is not None:
-                    at = block_starts[resolution]
-                    await server_history.put_block(connection, server_id, step_s=resolution.step_s, at=at, data=data)
+        await self._store.write(_put_blocks, server_id, blocks)
         self.rolled_up_until[server_id] = until
+
+    async def _roll_up_cluster(self, own_id: int, server_ids: Sequence[int], hour: int, until: int) -> None:
+        await give_way()
+        async with self._store.connect() as connection:
+            samples = await server_history.read_samples(
+                connection, server_ids, _COMBINED_METRICS, hour - MAX_GAP_MS, until + MAX_ROUND_MS
+            )
+            blocks = await _find_blocks_of_hour(connection, own_id, hour)
+
+        def add_rounds() -> _Blocks:
+            rounds = Rounds(samples, _COMBINED_METRICS)
+            return {
+                key: add_rounds_to_block(data, *key, rounds, since=hour, until=until) for key, data in blocks.items()
+            }
+
+        if samples:
+            await self._store.write(_put_blocks, own_id, await asyncio.to_thread(add_rounds))
+        self.rolled_up_until[own_id] = until
+
+    async def _update_summaries(self) -> None:
+        """Give each cluster the summaries for the time that its quarters cover, and no others."""
+        oldest_at = self.size.oldest.get(QUARTERS.step_s, self._now())
+        await self._delete_blocks(SUMMARIES.step_s, before=oldest_at)
+
+        quarters = await self._store.read(server_history.find_extents, QUARTERS.step_s)
+        summaries = await self._store.read(server_history.find_extents, SUMMARIES.step_s)
+        last_times = {extent.cluster: extent.last_block_at for extent in summaries if extent.last_block_at is not None}
+        complete_until = round_down(self._now() - _SUMMARY_DELAY_MS, SUMMARIES.span_ms)
+
+        for cluster, extents in _group_by_cluster(each for each in quarters if each.last_block_at is not None).items():
+            since = round_up(min(each.first_block_at or 0 for each in extents), SUMMARIES.span_ms)
+            if cluster in last_times:
+                since = last_times[cluster] + SUMMARIES.span_ms
+            until = min(complete_until, max(each.last_block_at or 0 for each in extents) + 1)
+            for times in batched(range(since, until, SUMMARIES.span_ms), _SUMMARIES_PER_TRANSACTION, strict=False):
+                await self._summarise(cluster, [each.server_id for each in extents], times)
+
+    async def _summarise(self, cluster: str, ids: Sequence[int], block_times: Sequence[int]) -> None:
+        """Write a cluster's summaries that begin at these times, from the quarters that belong to `ids`."""
+        await give_way()
+        own_id = (await self._find_or_create_own_ids([cluster]))[cluster]
+        piece = lines.Piece(QUARTERS, block_times[0], block_times[-1] + SUMMARIES.span_ms)
+        rows = lines.ClusterRows([each for each in ids if each != own_id], own_id, [piece])
+        await self._store.read(lines.read_rows, SUMMARISED_MEASURES, [rows])
+
+        def pack() -> _Blocks:
+            tracks = lines.build_tracks_of_blocks(SUMMARISED_MEASURES, rows, piece)
+            return {(SUMMARIES, at): pack_summary(tracks, at) for at in in_thread_slices(block_times)}
+
+        await self._store.write(_put_blocks, own_id, await asyncio.to_thread(pack))
 
     async def _delete_expired_data(self) -> None:
         now = self._now()
         await self._delete_samples(before=now - round(self._config.keep_samples_s * 1000))
 
         for resolution, keep_s in ((MINUTES, self._config.keep_minutes_s), (QUARTERS, self._config.keep_quarters_s)):
-            before = now - round(keep_s * 1000) - resolution.span_ms
-            deleted = BATCH
-            while deleted == BATCH:
-                deleted = await self._delete_some_blocks(resolution.step_s, before=before)
+            await self._delete_blocks(resolution.step_s, before=now - round(keep_s * 1000) - resolution.span_ms)
 
         await self._store.write(server_history.delete_servers_without_data)
 
@@ -151,6 +220,11 @@ class Upkeep:
                 await give_way()
                 deleted += await self._store.write(server_history.prune_samples, batch_ids, cutoff)
         return deleted
+
+    async def _delete_blocks(self, step_s: int, *, before: int) -> None:
+        deleted = BATCH
+        while deleted == BATCH:
+            deleted = await self._delete_some_blocks(step_s, before=before)
 
     async def _delete_some_blocks(self, step_s: int, *, before: int) -> int:
         await give_way()
@@ -202,14 +276,33 @@ class Upkeep:
         self.size = HistorySize(bytes=sum(bytes_by_step.values()), limit=self._config.max_bytes, oldest=oldest_by_step)
 
 
-def _find_safe_cutoff(extent: server_history.Extent, before: int) -> int:
+def _group_by_cluster(extents: Iterable[Extent]) -> Mapping[str, Sequence[Extent]]:
+    groups = defaultdict(list)
+    for extent in extents:
+        groups[extent.cluster].append(extent)
+    return groups
+
+
+async def _find_blocks_of_hour(connection: Connection, owner_id: int, hour: int) -> _Blocks:
+    """Return an hour's block of minutes, and its day's block of quarters."""
+    blocks: _Blocks = {}
+    for resolution in (MINUTES, QUARTERS):
+        at = round_down(hour, resolution.span_ms)
+        stored = await server_history.find_blocks(connection, [owner_id], resolution.step_s, since=at, until=at + 1)
+        blocks[resolution, at] = stored[0].data if stored else None
+    return blocks
+
+
+async def _put_blocks(connection: Connection, owner_id: int, blocks: _Blocks) -> None:
+    for (resolution, at), data in blocks.items():
+        if data is not None:
+            await server_history.put_block(connection, owner_id, step_s=resolution.step_s, at=at, data=data)
+
+
+def _find_safe_cutoff(extent: Extent, before: int) -> int:
     """Return up to when a server's samples can be deleted. Its last block will be created again from its samples."""
     if extent.last_sample_at is not None and extent.last_sample_at < before - HOUR_MS:
         return before  # there are no new samples, so the last block is complete
 
-    cutoff = _round_down(before, HOUR_MS)
+    cutoff = round_down(before, HOUR_MS)
     return cutoff if extent.last_block_at is None else min(cutoff, extent.last_block_at)
-
-
-def _round_down(at: int, step_ms: int) -> int:
-    return at // step_ms * step_ms

@@ -103,6 +103,7 @@ samples = Table(
     Column("rest", LargeBinary),  # earlier versions kept all other metrics here
 )
 # Roll-ups: one row per server and hour (1-minute steps) or day (15-minute steps). See zkdash.history.rollups.
+# Each cluster also has its own, under `server_history.WHOLE_CLUSTER`.
 sample_blocks = Table(
     "sample_blocks",
     metadata,

@@ -12,6 +12,8 @@ from zkdash.store.queries import delete_first, execute_batch, fetch, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, probed_servers, sample_blocks, samples, server_changes
 
+WHOLE_CLUSTER = ""
+"""The name of the row in `probed_servers` to which a cluster's own blocks belong. It has no samples."""
 _block = sample_blocks.c
 _change = server_changes.c
 _sample = samples.c
@@ -30,6 +32,8 @@ class Extent(NamedTuple):
     """How far the data of a server reaches. Times are UTC ms, None without such data."""
 
     server_id: int
+    cluster: str
+    first_block_at: int | None
     last_block_at: int | None
     first_sample_at: int | None
     last_sample_at: int | None
@@ -59,14 +63,14 @@ async def find_or_create_server_ids(
 
 async def find_servers(connection: Connection, cluster: str | None = None) -> list[Row]:
     """Return `id`, `cluster` and `server` of all servers with samples, optionally only those of one cluster."""
-    query = select(probed_servers).order_by(_server.id)
+    query = select(probed_servers).where(_server.server != WHOLE_CLUSTER).order_by(_server.id)
     if cluster is not None:
         query = query.where(_server.cluster == cluster)
     return await fetch(connection, query)
 
 
 async def find_servers_of_clusters(connection: Connection, clusters: Collection[str]) -> list[Row]:
-    """Like `find_servers`, for several clusters."""
+    """Like `find_servers`, for several clusters, and with their rows for WHOLE_CLUSTER."""
     return await fetch(connection, select(probed_servers).where(_server.cluster.in_(clusters)).order_by(_server.id))
 
 
@@ -106,15 +110,19 @@ async def find_blocks(
     return [Block(*row) for row in await connection.execute(query)]
 
 
-async def find_extents(connection: Connection, step_s: int) -> list[Extent]:
-    """Return the extent of every server's samples, and of its blocks with this step."""
-    last_block = select(func.max(_block.at)).where(_block.server_id == _server.id, _block.step_s == step_s)
-    first_sample = select(func.min(_sample.at)).where(_sample.server_id == _server.id)
-    last_sample = select(func.max(_sample.at)).where(_sample.server_id == _server.id)
-
-    query = select(
-        _server.id, last_block.scalar_subquery(), first_sample.scalar_subquery(), last_sample.scalar_subquery()
+async def find_extents(connection: Connection, step_s: int, clusters: Collection[str] | None = None) -> list[Extent]:
+    """Return the extent of every server's samples, and of its blocks with this step; optionally of some clusters."""
+    has_block = (_block.server_id == _server.id) & (_block.step_s == step_s)
+    has_sample = _sample.server_id == _server.id
+    times = (
+        select(func.min(_block.at)).where(has_block),
+        select(func.max(_block.at)).where(has_block),
+        select(func.min(_sample.at)).where(has_sample),
+        select(func.max(_sample.at)).where(has_sample),
     )
+    query = select(_server.id, _server.cluster, *(time.scalar_subquery() for time in times))
+    if clusters is not None:
+        query = query.where(_server.cluster.in_(clusters))
     return [Extent(*row) for row in await connection.execute(query)]
 
 
@@ -150,6 +158,12 @@ async def prune_samples(connection: Connection, server_ids: Collection[int], bef
 async def prune_blocks(connection: Connection, step_s: int, before: int, limit: int) -> int:
     """Delete the oldest `limit` blocks with this step that start before `before`. Returns the number deleted."""
     return await delete_first(connection, _block.at, _block.step_s == step_s, _block.at < before, limit=limit)
+
+
+async def delete_blocks_of_clusters(connection: Connection, clusters: Collection[str], step_s: int) -> None:
+    """Delete all blocks with this step that these clusters have."""
+    ids = select(_server.id).where(_server.cluster.in_(clusters))
+    await connection.execute(delete(sample_blocks).where(_block.server_id.in_(ids), _block.step_s == step_s))
 
 
 async def delete_servers_without_data(connection: Connection) -> None:

@@ -19,7 +19,7 @@ ZNODES = CHARTS["znode_count"]
 def ensemble(name, *values):
     """Return an ensemble whose znodes fill four seconds."""
     peak = max(value for value in values if not isnan(value))
-    line = Line(Grid(0, 4000 // len(values), len(values)), values, average=peak / 2, peak=peak)
+    line = Line(Grid(0, 4000 // len(values), len(values)), values, average=peak / 2, peak=peak, ceiling=peak)
     return Ensemble(name=name, label=name, line_by_metric={ZNODES.metric: line})
 
 

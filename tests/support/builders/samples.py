@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from sqlalchemy import delete, select
+
 from tests.support.fakes.bus import Bus
 from tests.support.fakes.clock import Clock
 from tests.support.until import until
@@ -14,6 +16,8 @@ from zkdash.config.store import SamplesConfig
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.history import HistoryService
 from zkdash.store import Store
+from zkdash.store.schema import Connection, probed_servers, sample_blocks
+from zkdash.store.server_history import WHOLE_CLUSTER
 from zkdash.zookeeper.admin import Transport
 
 GIB = 1 << 30
@@ -30,6 +34,13 @@ def sample(at: int, server: str = "zk1:2181", cluster: str = "prod", **more: Any
         "full": True,
     }
     return Sample(cluster, server, at, **(defaults | {"metrics": more} | own))
+
+
+async def delete_blocks_of_whole_clusters(connection: Connection) -> None:
+    """Leave only the blocks of the servers, which is what zkdash 2.0 stored."""
+    ids = select(probed_servers.c.id).filter_by(server=WHOLE_CLUSTER)
+    await connection.execute(delete(sample_blocks).where(sample_blocks.c.server_id.in_(ids)))
+    await connection.execute(delete(probed_servers).filter_by(server=WHOLE_CLUSTER))
 
 
 @dataclass

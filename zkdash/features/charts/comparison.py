@@ -9,8 +9,9 @@ from math import inf, isnan, nan
 from statistics import fmean
 
 from zkdash.features.clusters.chart_data import ChartKind
-from zkdash.history.lines import Line, Values
+from zkdash.history.lines import Line
 from zkdash.history.rollups import Grid
+from zkdash.history.tracks import Values
 
 COLOURS = (1, 8, 2, 3, 4)
 """The colours of the top clusters. The fifth is grey, like the band."""
@@ -49,6 +50,7 @@ class Others:
     highs: Values
     average: float
     peak: float
+    ceiling: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,8 +115,14 @@ def _build_band(rows: Sequence[Row], lines: Sequence[Line], grid: Grid) -> Other
         lows.append(min(known, default=nan))
         highs.append(max(known, default=nan))
 
-    average = fmean(line.average for line in lines)
-    return Others(rows=rows, lows=lows, highs=highs, average=average, peak=max(line.peak for line in lines))
+    return Others(
+        rows=rows,
+        lows=lows,
+        highs=highs,
+        average=fmean(line.average for line in lines),
+        peak=max(line.peak for line in lines),
+        ceiling=max(line.ceiling for line in lines),
+    )
 
 
 def _resample(line: Line, grid: Grid) -> Values:

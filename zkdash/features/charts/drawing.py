@@ -11,8 +11,8 @@ import orjson
 
 from zkdash.features.charts.comparison import Comparison
 from zkdash.features.clusters.chart_data import format_label
-from zkdash.history.lines import Values
 from zkdash.history.rollups import Grid
+from zkdash.history.tracks import Values
 
 _WIDTH = 1000
 _HEIGHT = 100

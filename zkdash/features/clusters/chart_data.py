@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from math import isfinite
 from typing import Any
 
 from multidict import MultiMapping
 
 from zkdash.common.files import read_toml
 from zkdash.history import HistoryService
-from zkdash.history.lines import Measure
-from zkdash.web.components.numbers import SUMMED_METRICS
+from zkdash.history.measures import Measure, round_figure
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.time_range import CUSTOM_RANGE, DEFAULT_RANGE, TimelineQuery, floor_to_second, parse_timeline_query
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -28,7 +28,6 @@ Point = tuple[float, float, float] | None
 class ChartKind:
     """A chart. `metric` is its name in URLs and the API; `unit` is "ms", "B", "/s", "ms/s" or "".
 
-    If it `is_average`, the server reports the sum and the number of values, which are stored instead of `metric`.
     A large value that hardly changes would look flat if the scale started at 0, so its scale covers only its range.
     Only AdminServer and `mntr` report the metrics that need a full probe.
     """
@@ -37,28 +36,23 @@ class ChartKind:
     title: str
     text: str
     unit: str = ""
-    is_average: bool = False
     scale_starts_at_zero: bool = True
     needs_full_probe: bool = True
 
     @property
-    def stored_metrics(self) -> tuple[str, ...]:
-        """The stored metrics that this chart needs."""
-        if self.is_average:
-            return f"sum_{self.metric}", f"cnt_{self.metric}"
-        return (self.metric,)
-
-    @property
     def measure(self) -> Measure:
         """How the servers are combined into one line for their cluster."""
-        return Measure(self.metric, self.stored_metrics, is_summed=self.metric in (*SUMMED_METRICS, "packets_sent"))
+        return Measure(self.metric)
 
     def format(self, value: float) -> str:
         """Format an average or a peak with its unit, and with as many digits as a legend needs."""
         if self.unit == "B":
             return format_value(round(value), "B")
-        rounded = round(value) if value >= 10 else float(f"{value:.2g}")
-        return format_label(rounded, self.unit)
+        return format_label(round_figure(value), self.unit)
+
+    def is_peak_exact(self, peak: float, ceiling: float) -> bool:
+        """Return whether anything between a line's peak and its ceiling would be written the same way."""
+        return ceiling <= peak or (isfinite(ceiling) and self.format(peak) == self.format(ceiling))
 
 
 def format_label(value: float, unit: str) -> str:
@@ -256,16 +250,16 @@ async def read_series(
     max_points: int = MAX_POINTS,
 ) -> ChartSeries:
     """Read the data of these charts. Raises StoreUnavailable."""
-    metrics = list(dict.fromkeys(name for chart in charts for name in chart.stored_metrics))
+    metrics = list(dict.fromkeys(name for chart in charts for name in chart.measure.stored_metrics))
     recorded = await history.series(cluster, list(servers), metrics, since, until, max_points)
 
     points_by_server_and_metric: dict[tuple[str, str], list[Point]] = {}
     for chart in charts:
         for server in servers:
-            stored_series = [recorded.series.get((server, name)) for name in chart.stored_metrics]
+            stored_series = [recorded.series.get((server, name)) for name in chart.measure.stored_metrics]
             if not any(stored_series):
                 continue
-            if chart.is_average:
+            if chart.measure.is_average:
                 sums, counts = stored_series
                 points = _divide_sums_by_counts(sums, counts)
             else:

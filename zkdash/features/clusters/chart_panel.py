@@ -159,7 +159,7 @@ def _describe_combination(chart: ChartKind) -> str:
         return "total"
     if chart.metric in (*_GAUGES_OF_ENSEMBLE, ZNODES):
         return ""
-    return "slowest server" if chart.metric == LATENCY or chart.is_average else "highest server"
+    return "slowest server" if chart.metric == LATENCY or chart.measure.is_average else "highest server"
 
 
 def list_bands(records: Sequence[Outage], since: int, until: int, now: int) -> list[Band]:

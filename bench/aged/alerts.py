@@ -33,23 +33,19 @@ def measure_alerts(fleet: Fleet, database: Database, store_url: str, clusters: i
     """This deletes most of the store. `urls` are the heaviest pages."""
     victims = fleet.proxies[clusters : clusters + 2 * LOSSES]
     with HookSink().serving() as sink:
-        config = SHORT_RETENTION
-        for number, proxy in enumerate(victims):
-            config += f"[zookeeper:lost{number}]\nservers = {proxy.address}\nsession_timeout = 2s\n"
-            config += f"[alert:lost{number}]\nurl = {sink.url}\nclusters = lost{number}\n"
-
+        config = SHORT_RETENTION + configure_victims(victims, sink)
         with fleet.watch(store_url, clusters, config) as dash:
             time.sleep(SETTLE_S)
-            usual_ms = _lose_one_by_one(victims[:LOSSES], sink)
+            usual_ms = lose_one_by_one(victims[:LOSSES], sink)
 
             backup = database.build_backup_command(dash, store_url, fleet.folder / f"backup-{database.name}")
             with (
                 Slowest(dash) as slowest,  # until each page has been requested
-                _repeating(lambda: subprocess.run(backup, check=True, capture_output=True)),
-                _repeating(lambda: [request(dash, url) for url in urls]),
+                repeating(lambda: subprocess.run(backup, check=True, capture_output=True)),
+                repeating(lambda: [request(dash, url) for url in urls]),
             ):
                 dash.process.send_signal(signal.SIGUSR2)
-                loaded_ms = _lose_one_by_one(victims[LOSSES:], sink)
+                loaded_ms = lose_one_by_one(victims[LOSSES:], sink)
             stall_ms = float(Path(dash.config_file).with_name(STALL_FILE).read_text())
     for proxy in victims:
         proxy.heal()
@@ -61,7 +57,15 @@ def measure_alerts(fleet: Fleet, database: Database, store_url: str, clusters: i
     }
 
 
-def _lose_one_by_one(victims: Sequence[Proxy], sink: HookSink) -> float:
+def configure_victims(victims: Sequence[Proxy], sink: HookSink) -> str:
+    config = ""
+    for number, proxy in enumerate(victims):
+        config += f"[zookeeper:lost{number}]\nservers = {proxy.address}\nsession_timeout = 2s\n"
+        config += f"[alert:lost{number}]\nurl = {sink.url}\nclusters = lost{number}\n"
+    return config
+
+
+def lose_one_by_one(victims: Sequence[Proxy], sink: HookSink) -> float:
     """Return the median time (ms) from LOST until its message has arrived."""
     sink.hits.clear()
     for proxy in victims:
@@ -80,7 +84,7 @@ def _lose_one_by_one(victims: Sequence[Proxy], sink: HookSink) -> float:
 
 
 @contextlib.contextmanager
-def _repeating(work: Callable[[], object]) -> Iterator[None]:
+def repeating(work: Callable[[], object]) -> Iterator[None]:
     is_over = threading.Event()
 
     def repeat() -> None:

@@ -48,11 +48,12 @@ class Track(NamedTuple):
     peaks: Values
     ceilings: Values
     covered_ms: Values | None = None
+    has_rounded_averages: bool = True
 
     @classmethod
     def of_buckets(cls, grid: Grid, buckets: Buckets) -> Track:
         _minimums, averages, maximums = Columns.of(buckets)
-        return cls(grid, averages, maximums, maximums)
+        return cls(grid, averages, maximums, maximums, has_rounded_averages=False)
 
     def sum_up(self, part: slice = slice(None)) -> Figures | None:
         """Return the figures of some intervals, by default of all; None if they have no data."""
@@ -64,7 +65,7 @@ class Track(NamedTuple):
 
         average = sumprod(averages, weights) / covered_ms
         mean_of_peaks = sumprod(peaks, weights) / covered_ms
-        if mean_of_peaks <= average * (1 + _AVERAGE_PRECISION):
+        if self.has_rounded_averages and mean_of_peaks <= average * (1 + _AVERAGE_PRECISION):
             average = mean_of_peaks  # or 85,037 znodes that never change would be 84,992 on average
 
         peak = max(peaks)
@@ -209,10 +210,12 @@ def pack_summary(tracks: dict[Measure, Track], block_at: int) -> bytes:
 
 
 def read_summaries(measures: Iterable[Measure], cluster: StoredColumns) -> dict[Measure, Track]:
-    return {
-        measure: Track(cluster.grid, *(cluster.read(name, Column.MAXIMUM) for name in list_names_in_summaries(measure)))
-        for measure in in_thread_slices(measures)
-    }
+    tracks = {}
+    for measure in in_thread_slices(measures):
+        columns = (cluster.read(name, Column.MAXIMUM) for name in list_names_in_summaries(measure))
+        averages, peaks, ceilings, covered_ms = columns
+        tracks[measure] = Track(cluster.grid, averages, peaks, ceilings, covered_ms, has_rounded_averages=False)
+    return tracks
 
 
 def _divide(sums: Values, counts: Values) -> Values:

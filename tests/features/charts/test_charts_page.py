@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from itertools import product
 from statistics import fmean
 
 import pytest
 
+from tests.support.builders.samples import delete_blocks_of_whole_clusters, sample
 from tests.support.until import until
-from tests.support.website.charted import SINCE, UNTIL, between, read_legend, record_history
+from tests.support.website.charted import SERVERS, SINCE, UNTIL, between, read_legend, record_history
 from tests.support.website.fleet import lose, set_tags
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
@@ -58,7 +60,7 @@ def combine_own_series(answer, metric):
         points = zip(*(series.get(column) or series["avg"] for series in servers), strict=True)
         return [combine(known) for point in points if (known := [value for value in point if value is not None])]
 
-    return fmean(combine_servers("avg")), max(combine_servers("avg" if combine is sum else "max"))
+    return fmean(combine_servers("avg")), max(combine_servers("max"))  # its servers have their peaks together
 
 
 @pytest.mark.parametrize(
@@ -78,6 +80,30 @@ async def test_figures_equal_those_of_each_clusters_own_charts(own_site, since):
             assert to_number(average) == pytest.approx(to_number(chart.format(own_average)), rel=0.005), metric
             printed = re.search(rf'<p class="chart__figures" id="figures-{metric}".*?</p>', own_page)[0]
             assert Page(printed).line == f"Average {average} Peak {peak}"
+
+
+async def test_storm_ranks_its_cluster_first_and_is_a_lower_bound_without_the_clusters_blocks(tmp_path):
+    async def read_peaks():
+        period = between(UNTIL - 9 * DAY_MS)
+        legend = read_legend(await site.text(f"/charts?{period}"), "num_alive_connections")
+        own_page = await site.text(f"/clusters/c1/charts?{period}&metric=num_alive_connections")
+        return [(name, peak) for name, (_, peak) in legend.items()], re.search(
+            r"Peak [a-z ]*[\d,]+", Page(own_page).line
+        )[0]
+
+    at = UNTIL - 3 * DAY_MS
+    samples = [sample(at + 15_000 * step, "zk1:2181", "c2", num_alive_connections=2000) for step in range(60)]
+    for step, server in product(range(60), SERVERS):
+        samples.append(sample(at + 15_000 * step, server, "c1", num_alive_connections=3000 if step == 9 else 1))
+
+    async with running_site(tmp_path, "c1", "c2") as site:
+        site.platform.ensemble.told(*samples[-len(SERVERS) :])
+        await site.platform.history._save([(each.cluster, each) for each in samples])
+        await site.platform.history.run_upkeep()
+        assert await read_peaks() == ([("c1", "9,000"), ("c2", "2,000")], "Peak 9,000")
+
+        await site.platform.store.write(delete_blocks_of_whole_clusters)
+        assert await read_peaks() == ([("c1", "at least 3,000"), ("c2", "2,000")], "Peak at least 3,000")
 
 
 @pytest.mark.main_way

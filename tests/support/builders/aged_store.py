@@ -29,8 +29,10 @@ from zkdash.alerts.message import MessageContext, build_message
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.history import blocks, rollups
+from zkdash.history.measures import COMBINED_MEASURES, ROLLED_UP
 from zkdash.store import schema, to_asyncpg_arguments
 from zkdash.store.rows import from_row
+from zkdash.store.server_history import WHOLE_CLUSTER
 
 FLAPPING_CLUSTER = "c001"
 WORKING_ROUTE, FAILING_ROUTE = "ops", "chat"
@@ -322,27 +324,32 @@ class _Past:
                 self._change_server(CLUSTER_WITH_FLAPPING_SERVER, "zk2.example:2181", at + delay_ms, was, now)
 
     def _add_metrics(self) -> None:
-        server_ids = []
+        server_ids, cluster_ids = [], []
         for number in range(1 % self.age.metrics_every, self.age.clusters, self.age.metrics_every):
             for server in (self.age.address_of(number), "zk2.example:2181", "zk3.example:2181"):
                 server_ids.append(self._add(schema.probed_servers, cluster=name_cluster(number), server=server)["id"])
+            cluster_ids.append(
+                self._add(schema.probed_servers, cluster=name_cluster(number), server=WHOLE_CLUSTER)["id"]
+            )
 
+        combined_names = [ROLLED_UP, *(measure.combined_name for measure in COMBINED_MEASURES)]
         for resolution, days in ((rollups.QUARTERS, self.age.days), (rollups.MINUTES, min(self.age.days, 2))):
-            data = _make_noisy_block(resolution.buckets_per_block)
-            block = {"step_s": resolution.step_s, "bytes": len(data), "data": data}
             first_at = (self.end - days * DAY_MS) // resolution.span_ms * resolution.span_ms
-            for at, server_id in itertools.product(range(first_at, self.end, resolution.span_ms), server_ids):
-                self._add(schema.sample_blocks, server_id=server_id, at=at, **block)
+            for ids, names in ((server_ids, rollups.CHARTED_METRICS), (cluster_ids, combined_names)):
+                data = _make_noisy_block(names, resolution.buckets_per_block)
+                block = {"step_s": resolution.step_s, "bytes": len(data), "data": data}
+                for at, server_id in itertools.product(range(first_at, self.end, resolution.span_ms), ids):
+                    self._add(schema.sample_blocks, server_id=server_id, at=at, **block)
 
         for at, server_id in itertools.product(range(self.end - 2 * HOUR_MS, self.end, 15_000), server_ids):
             metrics = dict.fromkeys(schema.INTEGER_METRICS, at // 1000 % 1_000_000) | {"avg_latency": 1.5, "zxid": 1}
             self._add(schema.samples, server_id=server_id, at=at, ok=True, role="standalone", way="words", **metrics)
 
 
-def _make_noisy_block(bucket_count: int) -> bytes:
+def _make_noisy_block(metrics: Sequence[str], bucket_count: int) -> bytes:
     chance = random.Random(1)
     buckets_by_metric = {}
-    for metric in rollups.CHARTED_METRICS:
+    for metric in metrics:
         noise = 20 if metric in rollups.COUNTERS or "latency" in metric else 0
         values = [100 + chance.uniform(-noise, noise) for _ in range(bucket_count)]
         buckets_by_metric[metric] = [(value - noise, value, value + noise) for value in values]

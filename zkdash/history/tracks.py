@@ -171,7 +171,7 @@ def _bound_sum(measure: Measure, servers: Sequence[StoredColumns], shares: dict[
     """The peak of a sum is at least its average and any server's maximum, and at most the sum of the maximums."""
     maximums = [server.read(measure.name, Column.MAXIMUM) for server in servers]
     parts = [[*map(mul, each.read(measure.name, Column.AVERAGE), shares[each], strict=True)] for each in servers]
-    averages = reduce(_add, parts)
+    averages: Values = reduce(_add, parts)
     return Track(servers[0].grid, averages, reduce(take_higher, maximums, averages), reduce(_add, maximums))
 
 

@@ -12,6 +12,7 @@ from functools import reduce
 from itertools import compress, count, filterfalse
 from math import inf, isnan, nan, sumprod
 from operator import add, mul
+from statistics import fmean
 from typing import NamedTuple
 
 from zkdash.common.priority import in_thread_slices
@@ -60,13 +61,15 @@ class Track(NamedTuple):
         averages, peaks = _list_known(self.averages[part]), _list_known(self.peaks[part])
         if not averages or len(peaks) != len(averages):
             return None
-        weights = _list_known(self.covered_ms[part]) if self.covered_ms else [self.grid.step] * len(averages)
-        covered_ms = sum(weights)
 
-        average = sumprod(averages, weights) / covered_ms
-        mean_of_peaks = sumprod(peaks, weights) / covered_ms
-        if self.has_rounded_averages and mean_of_peaks <= average * (1 + _AVERAGE_PRECISION):
-            average = mean_of_peaks  # or 85,037 znodes that never change would be 84,992 on average
+        if self.covered_ms:
+            weights = _list_known(self.covered_ms[part])
+            covered_ms = sum(weights)
+            average = sumprod(averages, weights) / covered_ms
+        else:
+            covered_ms, average = self.grid.step * len(averages), fmean(averages)
+        if self.has_rounded_averages and fmean(peaks) <= average * (1 + _AVERAGE_PRECISION):
+            average = fmean(peaks)  # or 85,037 znodes that never change would be 84,992 on average
 
         peak = max(peaks)
         ceiling = peak if self.ceilings is self.peaks else max(_list_known(self.ceilings[part]), default=peak)

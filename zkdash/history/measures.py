@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Any
 
 from zkdash.history import blocks, rollups
-from zkdash.history.blocks import Buckets
+from zkdash.history.blocks import Buckets, Column
 from zkdash.history.rollups import Grid, Resolution
 
 MAX_ROUND_MS = 5000
@@ -80,6 +80,9 @@ class Rounds:
 
     def to_buckets(self, measure: Measure, grid: Grid, *, since: int, until: int) -> Buckets:
         """Return the rounds that began at since <= time < until. Minimums are 0, because nothing shows them."""
+        if not measure.is_combined:
+            return self._take_highest_server(measure, grid, since=since, until=until)
+
         sizes_and_values_by_interval = defaultdict(list)
         for index, value in self._combine_servers(measure).items():
             responses = self._rounds[index]
@@ -94,7 +97,18 @@ class Rounds:
             of_full_rounds = [value for size, value in sizes_and_values if size == full_size]
             high = max(value for _size, value in sizes_and_values)
             average = sum(of_full_rounds) / len(of_full_rounds)
-            buckets[interval] = 0, average, round_figure(high) if measure.is_combined else high
+            buckets[interval] = 0, average, round_figure(high)
+        return buckets
+
+    def _take_highest_server(self, measure: Measure, grid: Grid, *, since: int, until: int) -> Buckets:
+        """Return the highest average and maximum of any server, as from their blocks. That needs no rounds."""
+        buckets: Buckets = [None] * grid.intervals
+        for samples in self._samples_by_server.values():
+            points = [(at, value) for at, value in self._extract_points(measure, samples) if since <= at < until]
+            for index, bucket in enumerate(rollups.collect_into_buckets(points, *grid)):
+                if bucket:
+                    _minimum, average, high = buckets[index] or bucket
+                    buckets[index] = 0, max(average, bucket[Column.AVERAGE]), max(high, bucket[Column.MAXIMUM])
         return buckets
 
     def _combine_servers(self, measure: Measure) -> dict[int, float]:
@@ -104,18 +118,19 @@ class Rounds:
         for server, samples in self._samples_by_server.items():
             index_by_time = self._index_by_server_and_time[server]
             for at, value in self._extract_points(measure, samples):
-                if value is not None and 0 <= value < _MAX_VALUE:  # -1 is no value
-                    index = index_by_time[at]
-                    so_far = value_by_index.get(index, 0)
-                    value_by_index[index] = so_far + value if is_summed else max(so_far, value)
+                index = index_by_time[at]
+                so_far = value_by_index.get(index, 0)
+                value_by_index[index] = so_far + value if is_summed else max(so_far, value)
         return value_by_index
 
-    def _extract_points(self, measure: Measure, samples: Sequence[tuple[Any, ...]]) -> rollups.Points:
-        points = [rollups.extract_points(name, self._metrics.index(name), samples) for name in measure.stored_metrics]
-        if not measure.is_average:
-            return points[0]
-        sums, counts = map(dict, points)
-        return [(at, total / count) for at, total in sums.items() if total is not None and (count := counts.get(at))]
+    def _extract_points(self, measure: Measure, samples: Sequence[tuple[Any, ...]]) -> list[tuple[int, float]]:
+        points, *of_counts = (
+            rollups.extract_points(name, self._metrics.index(name), samples) for name in measure.stored_metrics
+        )
+        if measure.is_average:
+            counts = dict(of_counts[0])
+            points = [(at, total / count) for at, total in points if total is not None and (count := counts.get(at))]
+        return [(at, value) for at, value in points if value is not None and 0 <= value < _MAX_VALUE]  # -1 is no value
 
 
 def _split_into_rounds(responses: Sequence[tuple[int, int]]) -> Iterator[Sequence[tuple[int, int]]]:
@@ -153,5 +168,5 @@ def add_rounds_to_block(
     # The samples of a removed server expire sooner, so a second roll-up may lack them.
     for name, old_buckets in rollups.unpack_or_ignore(block).items():
         pairs = zip(new.get(name, old_buckets), old_buckets, strict=True)
-        new[name] = [max(filter(None, pair), key=itemgetter(blocks.Column.MAXIMUM), default=None) for pair in pairs]
+        new[name] = [max(filter(None, pair), key=itemgetter(Column.MAXIMUM), default=None) for pair in pairs]
     return blocks.pack(new)

@@ -22,7 +22,6 @@ from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
 from zkdash.store import Store, server_history
 from zkdash.store.errors import StoreUnavailable
-from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
@@ -142,10 +141,6 @@ class HistoryService(Service):
         """Give a cluster its new name in the stored samples."""
         await self._upkeep.move_servers(former_name, name)
 
-    async def find_servers(self, cluster: str) -> Sequence[Row]:
-        """Return a cluster's `stored_servers`, with which several calls of `series` each save a query."""
-        return await self._store.read(server_history.find_servers, cluster)
-
     async def series(
         self,
         cluster: str,
@@ -154,8 +149,6 @@ class HistoryService(Service):
         since: int,
         until: int,
         points: int = rollups.DEFAULT_POINTS,
-        *,
-        stored_servers: Sequence[Row] | None = None,
     ) -> rollups.Series:
         """Return the history of a cluster's servers (None: all) for since <= time < until (UTC ms).
 
@@ -168,9 +161,7 @@ class HistoryService(Service):
 
         # This needs no snapshot: blocks are only relied on as far as they were saved before they are read.
         async def read(connection: Connection) -> tuple[rollups.SeriesQuery, rollups.SeriesRows]:
-            server_rows = stored_servers
-            if server_rows is None:
-                server_rows = await server_history.find_servers(connection, cluster)
+            server_rows = await server_history.find_servers(connection, cluster)
             if servers is not None:
                 server_rows = [row for row in server_rows if row["server"] in servers]
 

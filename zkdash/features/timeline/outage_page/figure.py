@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import itertools
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.common.events import Cause, State
 from zkdash.ensemble.server_states import ServerState, build_state_periods
 from zkdash.features.timeline.outage_page.recording import Recording
-from zkdash.history.rollups import Series
+from zkdash.history.lines import Line
 from zkdash.status.uptime import Period, merge_periods, subtract_periods
 from zkdash.web.components.lanes import Bar, LaneSpan, Tick, lay_out_bars, list_ticks
-from zkdash.web.components.numbers import CONNECTIONS, REQUESTS, combine_history
+from zkdash.web.components.numbers import CONNECTIONS, REQUESTS
 
 CHART_TITLES = {CONNECTIONS: "Connections", REQUESTS: "Requests/s"}
 _NOT_MONITORED = "Not monitored"
@@ -72,6 +74,8 @@ class Chart:
 
     title: str
     maximum: int
+    is_exact: bool
+    """False if old rows only give a lower bound of the maximum."""
     path: str
     times: Period
 
@@ -156,27 +160,33 @@ def _label_bar(bar: Bar) -> LabelledBar:
     return LabelledBar(x=bar.x, width=bar.width, tone=_TONE_BY_LABEL[bar.span.state], label=bar.span.state)
 
 
-def build_charts(recorded: Series, not_serving: Sequence[Period]) -> list[Chart]:
-    """Return the charts that have data. An interval's average doesn't reach into a time in which nothing served."""
+def build_charts(lines: Mapping[str, Line], not_serving: Sequence[Period]) -> list[Chart]:
+    """Return the charts that have data. An interval's value doesn't reach into a time in which nothing served."""
     charts = []
-    for metric, title in CHART_TITLES.items():
+    for metric, line in lines.items():
         value_by_period: dict[Period, float] = {}
-        for at, value in zip(recorded.times, combine_history(recorded, metric), strict=False):
-            if value is not None:
-                parts = subtract_periods([Period(at, at + recorded.step_ms)], not_serving)
-                value_by_period |= dict.fromkeys(parts, value)
+        for at, value in zip(itertools.count(line.grid.start, line.grid.step), line.values, strict=False):
+            if not math.isnan(value):
+                value_by_period |= dict.fromkeys(
+                    subtract_periods([Period(at, at + line.grid.step)], not_serving), value
+                )
         if value_by_period:
-            charts.append(_draw_columns(title, value_by_period))
+            charts.append(_draw_columns(CHART_TITLES[metric], line, value_by_period))
     return charts
 
 
-def _draw_columns(title: str, value_by_period: Mapping[Period, float]) -> Chart:
+def _draw_columns(title: str, line: Line, value_by_period: Mapping[Period, float]) -> Chart:
     """Return a chart with a column for each period. A short outage has too few values for a line."""
     times = Period(min(value_by_period).start, max(value_by_period).end)
-    maximum = max(value_by_period.values())
     columns = []
     for period, value in value_by_period.items():
         left, right = (100 * (at - times.start) / (times.end - times.start) for at in (period.start, period.end))
-        height = max(100 * value / (maximum or 1), _MIN_COLUMN_HEIGHT)
+        height = max(100 * value / (line.peak or 1), _MIN_COLUMN_HEIGHT)
         columns.append(f"M{left:.2f} 100v-{height:.1f}H{right:.2f}V100z")
-    return Chart(title=title, maximum=round(maximum), path="".join(columns), times=times)
+    return Chart(
+        title=title,
+        maximum=round(line.peak),
+        is_exact=line.ceiling < round(line.peak) + 0.5,
+        path="".join(columns),
+        times=times,
+    )

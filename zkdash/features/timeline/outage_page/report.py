@@ -23,13 +23,13 @@ from zkdash.features.timeline.outage_page.recording import Recording, read_narro
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
 from zkdash.features.timeline.planned_work import Failure, PlannedWork, read_planned_work
 from zkdash.features.timeline.story_view import MAX_LOSSES, read_losses_in_outage
+from zkdash.history.measures import Measure
 from zkdash.rules.rule import Impact
 from zkdash.status.marks import Marking
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
 from zkdash.store.outages import MEASURED_KINDS
-from zkdash.store.rows import Row
 from zkdash.timeline.events import Event
 from zkdash.web.components.alert_history import (
     Entry,
@@ -45,7 +45,6 @@ from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
 from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, Visible
 
-CHART_POINTS = 120
 MAX_CHART_SPAN_MS = 90 * DAY_MS
 """Reading metrics takes time for each day, and a wrong clock can date an outage back by decades."""
 
@@ -103,8 +102,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         notifications = await read_notification_history(visible.alerts, alerts, group, began_at=outage.started_at)
 
     related = None if is_story else await read_related(visible, outage, now)
-    stored_servers = await visible.unfiltered.history.find_servers(outage.cluster)
-    charts = [] if is_story else await _read_charts(visible, outage, window, stored_servers)
+    charts = [] if is_story else await _read_charts(visible, outage, window)
     cluster = visible.clusters.get(outage.cluster)
     planned = await read_planned_work(visible, {outage.id: [Failure.of_outage(outage, now)]}, now)
     return OutageReport(
@@ -113,7 +111,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         entries=sort_by_time([*entries, *notifications.entries]),
         has_gap=len(recordings) > 1,
         acknowledged=None if is_story else _find_acknowledged(alerts),
-        clients=await _read_clients(visible, outage, now, stored_servers),
+        clients=await _read_clients(visible, outage, now),
         losses=await read_losses_in_outage(request, cluster, Period(outage.started_at, outage.end_as_of(now))),
         applications=_list_applications(visible, outage, alerts, related),
         alerts=listed_alerts,
@@ -170,38 +168,23 @@ def _build_note_entry(visible: Visible, scoped: ScopedNote) -> Entry:
     )
 
 
-async def _read_charts(visible: Visible, outage: Outage, window: Period, stored_servers: Sequence[Row]) -> list[Chart]:
-    cluster = outage.cluster
-    watched = visible.clusters.get(cluster)
-    sample_interval_s = watched.config.probe_full_every_s + watched.config.probe_every_s if watched else 60
-    # Shorter intervals than between two samples would look like gaps.
-    points = min(CHART_POINTS, int((window.end - window.start) / 1000 / sample_interval_s))
+async def _read_charts(visible: Visible, outage: Outage, window: Period) -> list[Chart]:
     since = max(window.start, window.end - MAX_CHART_SPAN_MS)
-    recorded = await visible.unfiltered.history.series(
-        cluster,
-        servers=None,
-        metrics=CHART_TITLES,
-        since=since,
-        until=window.end,
-        points=points,
-        stored_servers=stored_servers,
-    )
+    measures = list(map(Measure, CHART_TITLES))
+    lines = await visible.unfiltered.history.read_lines([outage.cluster], measures, since=since, until=window.end)
     was_down = outage.fault is FaultLocation.ENSEMBLE
-    return build_charts(recorded, [Period(outage.started_at, outage.end_as_of(window.end))] if was_down else [])
+    not_serving = [Period(outage.started_at, outage.end_as_of(window.end))] if was_down else []
+    return build_charts(lines[outage.cluster], not_serving)
 
 
-async def _read_clients(
-    visible: Visible, outage: Outage, now: int, stored_servers: Sequence[Row]
-) -> AffectedClients | None:
+async def _read_clients(visible: Visible, outage: Outage, now: int) -> AffectedClients | None:
     if outage.kind not in MEASURED_KINDS or outage.impact is Impact.APP_UNAVAILABLE or outage.is_continuation:
         return None
     dashboard = visible.unfiltered
     # Later on, the servers' latest responses no longer say what there was before.
     has_just_begun = outage.is_ongoing and outage.duration_ms(now) < MINUTE_MS
     ensemble = dashboard.ensemble.latest(outage.cluster) if has_just_begun else None
-    return await read_impact(
-        dashboard.history, outage.cluster, outage.started_at, ensemble, stored_servers=stored_servers
-    )
+    return await read_impact(dashboard.history, outage.cluster, outage.started_at, ensemble)
 
 
 def _list_applications(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.support.services.past import Story, rule, to
@@ -57,3 +59,21 @@ def test_route_that_names_the_rule_does_not_wait_for_the_session():
     story = let_only_no_leader_flap(to(on=frozenset({"no-leader", "CRITICAL", "RECOVERED"})))
     story.suspend("a").see(NO_LEADER)
     assert list_since_relapse(story)[0] == (0, "ops", "flapping", ["a no-leader"])
+
+
+@pytest.mark.parametrize("has_recovered", [True, False])
+def test_relapse_only_counts_as_lasting_once_a_starting_zkdash_has_looked(has_recovered):
+    story, starting = Story(), set()
+    tracker = story.past.tracker
+    tracker._cluster_lookup = replace(tracker._cluster_lookup, is_starting=starting.__contains__)
+    for second in (0, 40, 80):
+        story.at(second).lose("a").at(second + 20).regain("a")
+    story.at(120).lose("a")
+    starting.add("a")
+    story.at(200)
+    starting.clear()
+    if has_recovered:
+        story.regain("a")
+
+    successors = [each for each in story.at(202).past.incidents.values() if each.follows_flapping]
+    assert len(successors) == (0 if has_recovered else 1)

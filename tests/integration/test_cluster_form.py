@@ -107,7 +107,7 @@ def test_removal_names_what_used_a_former_name_and_a_receiver_still_hears_the_en
     def save(name: str, **fields: str) -> None:
         assert post(dash, name=name, servers=servers, do="save-despite-warnings", **fields).status == 303
 
-    pages = "[status:shop]\nclusters = prod\n[status:rest]\nclusters = dev\n"
+    pages = "[status:shop]\nclusters = prod\n[status:rest]\nclusters = dev\n[status:web]\nclusters = ord*\n"
     config = CONFIG.replace("app = off", "app = off\nadmin = off\nsession_timeout = 1s") + pages
     dash = zkdash(f"dev=127.0.0.1:{free_port()}", config=config).start()
     servers = f"127.0.0.1:{free_port()}"
@@ -121,7 +121,7 @@ def test_removal_names_what_used_a_former_name_and_a_receiver_still_hears_the_en
 
         settings = dash.get("/clusters/orders/settings")
         assert "will go on without it: <b>receiver hook</b>." in settings.text
-        assert "until you change them: <b>status page shop</b>." in settings.text
+        assert re.search(r"until you change them: <b>status page shop</b>\W+<b>status page web</b>\.", settings.text)
         assert post(dash, "/remove-cluster", saved="orders", stamp=read_stamp(settings)).status == 303
 
         assert "orders" not in (dash.folder / "zkdash.saved.ini").read_text()

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from aiohttp import web
 
 from zkdash.access.audit import AuditEntry
+from zkdash.common.selectors import ALL
 from zkdash.config import Config, values
 from zkdash.config.clusters import CLUSTER_PREFIX, COMMAND_LINE, KUBERNETES, ClusterConfig
 from zkdash.config.grammar import write_item
@@ -57,7 +58,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Dependants:
-    """The sections that spell out a cluster's name or a former one, by what its removal does to them."""
+    """The sections that name a cluster, or select no other, by what its removal does to them."""
 
     continuing: list[str] = field(default_factory=list)
     emptied: list[str] = field(default_factory=list)
@@ -153,15 +154,16 @@ def _find_dependants(config: Config, name: str) -> Dependants:
     names = list_names_of(config, name)
     dependants = Dependants()
     for selection in list_selections(config):
-        if names.isdisjoint(selection.selector.list_spelt_out()):
-            continue
+        items = selection.selector.items
         is_saved = selection.section in config.saved.sections and selection.section not in config.saved.problems
-        if not names.issuperset(selection.selector.items):
-            dependants.continuing.append(selection.section)
-        elif is_saved and selection.section.startswith(RULE_PREFIXES):
+        names_it = not names.isdisjoint(selection.selector.list_spelt_out())
+        names_only_it = names_it and all(item in names or item.startswith("!") for item in items)
+        if names_only_it and is_saved and selection.section.startswith(RULE_PREFIXES):
             dependants.deleted.append(selection.section)
-        else:
+        elif names_only_it or (items != ALL and selection.select(config.clusters) == [name]):
             dependants.emptied.append(selection.section)
+        elif names_it:
+            dependants.continuing.append(selection.section)
     return dependants
 
 

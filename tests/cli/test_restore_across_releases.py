@@ -16,7 +16,7 @@ from tests.cli.test_move_to_postgresql import insert
 from tests.cli.test_restored_access import add_credentials
 from tests.release.record import RELEASES
 from tests.release.stores import load_recorded_store
-from tests.support.builders.backups import add_run, file_of
+from tests.support.builders.backups import add_run, configure_sign_in, file_of
 from tests.support.services.stores import make_tables, sqlite_store
 from tests.support.website.site import running_site
 from zkdash.cli.program import main
@@ -149,5 +149,5 @@ async def test_tables_that_are_in_use_or_newer_are_not_moved(database, tmp_path,
 def test_sqlite_backup_of_each_release_replaces_a_current_database(release, tmp_path):
     url = sqlite_store(tmp_path)
     assert main(["restore", "--set-aside", "--store", url]) == 1
-    assert main(["restore", str(unpack_store(release, tmp_path)), "--store", url]) == 0
+    assert main(["restore", str(unpack_store(release, tmp_path)), "--store", url, *configure_sign_in(tmp_path)]) == 0
     make_tables(url)

@@ -80,6 +80,12 @@ def move(team, place):
         (team.folder / "zkdash.saved.ini").write_text("[zookeeper:trial]\nservers = zk9:2181\n")
 
 
+def undo(output):
+    lines = output.partition("while zkdash is stopped:\n")[2].splitlines()
+    for command in (shlex.split(line) for line in lines if line.startswith("  ")):
+        assert (main(command[1:]) if command[0] == "zkdash" else subprocess.call(command)) == 0
+
+
 def spoil(file, state):
     content = file.read_bytes()
     match state:
@@ -133,6 +139,44 @@ def test_removed_users_lowered_roles_and_old_passwords_do_not_return(team, lost)
         assert team.list_roles() == {"admin": {"ada"}, "viewer": {"ada", "eve"}}
         assert team.get_hash("eve") != old_hash
         assert (team.get_hash("eve") == new_hash) is (lost != "zkdash.users")
+
+
+def test_old_copy_of_the_users_file_brings_nobody_back(team):
+    old_hash = team.get_hash("eve")
+    for command in ("remove bob", "role eve viewer", "password eve"):
+        team.run("user", *command.split())
+    team.users.write_bytes(team.backed_up["zkdash.users"])
+
+    assert "the audit log doesn't" not in team.restore()
+
+    assert team.list_roles() == {"admin": {"ada"}, "viewer": {"ada", "eve"}}
+    assert team.get_hash("eve") != old_hash
+
+
+def test_users_file_without_its_last_line_gets_advice_that_works(team):
+    team.run("user", "remove", "bob")
+    team.remove_by_hand("eve")
+
+    output = team.restore()
+
+    assert "the audit log doesn't: eve. If that file was cut off" in output
+    undo(output)
+    team.remove("zkdash.users")
+    team.restore()
+    assert set(load_users(team.users)) == {"ada", "eve"}
+
+
+def test_link_of_a_removed_user_is_not_said_to_work_again(team):
+    for name in ("bob", "eve"):
+        team.machine.add_link(name)
+        team.machine.sql("UPDATE shares SET made_by = title, via = 'basic'")
+    team.run("backup", str(team.backup))
+    team.run("user", "remove", "bob")
+    team.remove("zkdash.sqlite*")
+
+    output = team.restore()
+
+    assert ('link "bob"' in output, 'link "eve"' in output) == (False, True)
 
 
 def test_password_that_setup_has_replaced_does_not_return(team):
@@ -210,9 +254,7 @@ def test_printed_commands_undo_a_restore(team, place):
     team.remove("zkdash.saved.ini")
     before = team.read_files(), team.machine.sql("SELECT * FROM audit")
 
-    commands = team.restore().partition("while zkdash is stopped:\n")[2].splitlines()
-    for command in (shlex.split(line) for line in commands if line.startswith("  ")):
-        assert (main(command[1:]) if command[0] == "zkdash" else subprocess.call(command)) == 0
+    undo(team.restore())
 
     assert (team.read_files(), team.machine.sql("SELECT * FROM audit")) == before
 

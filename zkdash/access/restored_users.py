@@ -12,6 +12,7 @@ from zkdash.config.people import ROLES, get_role, with_role
 from zkdash.store.lineage import Lineage, PersonChange
 
 _ADDITIONS = ("person-add", "setup")
+_ENDS_OF_PASSWORDS = ("person-remove", "password-reset", "password-change", "setup")
 
 
 def limit_users(backed_up: Iterable[User], current: Mapping[str, User], lineage: Lineage) -> list[User]:
@@ -27,10 +28,20 @@ def limit_users(backed_up: Iterable[User], current: Mapping[str, User], lineage:
     for user in backed_up:
         now = current.get(user.name)
         if now is None and (not shows_removals or user.name.casefold() in never_had):
-            now = _apply_audit_log(user, lineage.since_backup)
+            now = user
+        if now is not None and now.hash == user.hash:  # the file may be an old copy, which the log corrects
+            now = _apply_audit_log(now, lineage.since_backup)
         if now is not None:
             users.append(now if _rank(now) <= _rank(user) else with_role(now, get_role(user)))
     return users
+
+
+def list_unaudited(backed_up: Iterable[User], restored: Iterable[User], lineage: Lineage) -> list[str]:
+    """Return who is gone or has another password only because of the users file, which might be damaged."""
+    audited = {change.name for change in lineage.since_backup if change.action in _ENDS_OF_PASSWORDS}
+    unchanged = {(user.name, user.hash) for user in restored}
+    changed = (user.name for user in backed_up if (user.name, user.hash) not in unchanged)
+    return [name for name in changed if name.casefold() not in audited]
 
 
 def share_a_password(users: Iterable[User], others: Iterable[User]) -> bool:

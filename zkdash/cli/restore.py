@@ -18,7 +18,7 @@ from zkdash.cli.backup import Installed, add_store_option, read_installed, stopp
 from zkdash.cli.backup_files import check_saved_sections_are_configured
 from zkdash.cli.program import Parser, add_config_arguments, say
 from zkdash.cli.restore_check import check_result
-from zkdash.cli.restore_files import WrittenFile, restore_files
+from zkdash.cli.restore_files import RestoredFiles, WrittenFile, restore_files
 from zkdash.cli.store_writes import write_store
 from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
@@ -109,23 +109,27 @@ def _restore_sqlite(
     backup: Path, source: str, installed: Installed, options: argparse.Namespace
 ) -> tuple[RestoreReport, list[str]]:
     """Return what was done, and the commands that undo it."""
-    database = database_file(installed.store_url)
+    database, files = database_file(installed.store_url), installed.files
     with stopping_as_with_ctrl_c(), restoring(backup, database) as report:
         backed_up = read_backed_up_files(backup)
-        written = (
-            restore_files(backed_up, installed.files, report.lineage)
-            if installed.files and backed_up is not None
-            else []
+        restored = (
+            restore_files(backed_up, files, report.lineage) if files and backed_up is not None else RestoredFiles()
         )
 
     kept = f" The replaced database is kept as {report.kept_as}." if report.kept_as else ""
     say(f"Restored {database} from {source}.{kept}")
     if backed_up is None:
-        say(
-            "This backup is only a database, without clusters, receivers or users, so no other file was changed. "
-            "If you have lost those files, put your copies back before you start zkdash."
+        is_alone = not files or not any(path.exists() for path in files.in_use)
+        advice = (
+            "If you had those in files beside it, put them back before you start zkdash."
+            if is_alone
+            else "Those stay as they are."
         )
-    return report, _list_undo_commands(report, written, options)
+        say(f"This backup is only a database, without clusters, receivers or users. {advice}")
+
+    removed = set(map(str.casefold, restored.removed_users))  # zkdash revokes what they own when it starts
+    report.access.unverified[:] = [each for each in report.access.unverified if each.owner.casefold() not in removed]
+    return report, _list_undo_commands(report, restored.written, options)
 
 
 def _list_undo_commands(

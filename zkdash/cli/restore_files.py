@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.access.passwords import looks_unfinished
-from zkdash.access.restored_users import limit_users, share_a_password
+from zkdash.access.restored_users import limit_users, list_unaudited, share_a_password
 from zkdash.cli.backup_files import collect_files, find_file
 from zkdash.cli.program import say
 from zkdash.common import StartError
@@ -34,7 +34,14 @@ class WrittenFile:
     """The copy of the file that it has replaced; None if there was none."""
 
 
-def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles, lineage: Lineage) -> list[WrittenFile]:
+@dataclass(frozen=True, slots=True)
+class RestoredFiles:
+    written: Sequence[WrittenFile] = ()
+    removed_users: Collection[str] = ()
+    """Those of the backup who stay out."""
+
+
+def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles, lineage: Lineage) -> RestoredFiles:
     """Write the files, and say what happens to them and to the users. Raises StartError."""
     old = _find_by_path(backed_up, files)
     current = _find_by_path(collect_files(files, Path.exists), files)
@@ -60,9 +67,14 @@ def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles, lineage:
     if files.users in old:
         is_verified = lineage.is_same or bool(_parse_users(later.get(files.users)))
         _report_users(backed_up_users, users, _parse_users(current.get(files.users)), is_verified=is_verified)
+    if unaudited := escape_invisible(", ".join(list_unaudited(backed_up_users, users, lineage))):
+        say(
+            f"Only {files.users.name} shows these changes, and the audit log doesn't: {unaudited}. If that file was "
+            "cut off or an old copy, don't start zkdash yet: undo this restore, delete the file, and restore again."
+        )
     if files.sign_in in current and files.sign_in not in old:
         say("Sign-in stays on, although it was off at the time of the backup.")
-    return written
+    return RestoredFiles(written, {user.name for user in backed_up_users} - {user.name for user in users})
 
 
 def _find_by_path(found: Sequence[BackedUpFile], files: SetupFiles) -> _Files:

@@ -22,6 +22,7 @@ from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
 from zkdash.store import Store, server_history
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
@@ -141,6 +142,10 @@ class HistoryService(Service):
         """Give a cluster its new name in the stored samples."""
         await self._upkeep.move_servers(former_name, name)
 
+    async def find_servers(self, cluster: str) -> Sequence[Row]:
+        """Return a cluster's `stored_servers`, with which `series` and `read_lines` each save a query."""
+        return await self._store.read(server_history.find_servers_of_clusters, [cluster])
+
     async def series(
         self,
         cluster: str,
@@ -149,6 +154,8 @@ class HistoryService(Service):
         since: int,
         until: int,
         points: int = rollups.DEFAULT_POINTS,
+        *,
+        stored_servers: Sequence[Row] | None = None,
     ) -> rollups.Series:
         """Return the history of a cluster's servers (None: all) for since <= time < until (UTC ms).
 
@@ -161,7 +168,10 @@ class HistoryService(Service):
 
         # This needs no snapshot: blocks are only relied on as far as they were saved before they are read.
         async def read(connection: Connection) -> tuple[rollups.SeriesQuery, rollups.SeriesRows]:
-            server_rows = await server_history.find_servers(connection, cluster)
+            server_rows = stored_servers
+            if server_rows is None:
+                server_rows = await server_history.find_servers(connection, cluster)
+            server_rows = [row for row in server_rows if row["server"] != server_history.WHOLE_CLUSTER]
             if servers is not None:
                 server_rows = [row for row in server_rows if row["server"] in servers]
 
@@ -190,6 +200,7 @@ class HistoryService(Service):
         since: int,
         until: int,
         servers: Collection[str] = (),
+        stored_servers: Sequence[Row] | None = None,
     ) -> dict[str, dict[str, lines.Line]]:
         """Return the lines that have data for since <= time < until (UTC ms), by cluster and name of the measure.
 
@@ -200,8 +211,15 @@ class HistoryService(Service):
         query = lines.LineQuery(measures=measures, servers=servers, since=since, until=until, resolution=resolution)
 
         async def read(connection: Connection, batch: Sequence[str]) -> dict[str, lines.ClusterRows]:
+            server_rows = stored_servers
+            if server_rows is None:
+                server_rows = await server_history.find_servers_of_clusters(connection, batch)
             rows = await lines.plan_pieces(
-                connection, query, batch, oldest_at_by_step_s=oldest, rolled_up_until_by_id=self._upkeep.rolled_up_until
+                connection,
+                query,
+                server_rows,
+                oldest_at_by_step_s=oldest,
+                rolled_up_until_by_id=self._upkeep.rolled_up_until,
             )
             await lines.read_rows(connection, measures, rows.values())
             return rows

@@ -22,6 +22,7 @@ from zkdash.history.measures import MAX_ROUND_MS, Measure, Rounds, list_stored_m
 from zkdash.history.rollups import MINUTES, QUARTERS, SAMPLES_STEP_S, SUMMARIES, Grid, Resolution, round_down, round_up
 from zkdash.history.tracks import SUMMARISED_MEASURES, StoredColumns, Track, Values
 from zkdash.store import server_history
+from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.store.server_history import WHOLE_CLUSTER, Block, Extent
 
@@ -91,15 +92,16 @@ def choose_resolution(
 async def plan_pieces(
     connection: Connection,
     query: LineQuery,
-    clusters: Collection[str],
+    server_rows: Iterable[Row],
     *,
     oldest_at_by_step_s: Mapping[int, int],
     rolled_up_until_by_id: Mapping[int, int],
 ) -> dict[str, ClusterRows]:
     """Return what has to be read for each cluster that has a history."""
     id_by_name_by_cluster: dict[str, dict[str, int]] = defaultdict(dict)
-    for row in await server_history.find_servers_of_clusters(connection, clusters):
+    for row in server_rows:
         id_by_name_by_cluster[row["cluster"]][row["server"]] = row["id"]
+    clusters = list(id_by_name_by_cluster)
 
     async def find_extents(resolution: Resolution) -> dict[int | None, Extent]:
         return {

@@ -30,6 +30,7 @@ from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
 from zkdash.store.outages import MEASURED_KINDS
+from zkdash.store.rows import Row
 from zkdash.timeline.events import Event
 from zkdash.web.components.alert_history import (
     Entry,
@@ -102,7 +103,8 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         notifications = await read_notification_history(visible.alerts, alerts, group, began_at=outage.started_at)
 
     related = None if is_story else await read_related(visible, outage, now)
-    charts = [] if is_story else await _read_charts(visible, outage, window)
+    stored_servers = await visible.unfiltered.history.find_servers(outage.cluster)
+    charts = [] if is_story else await _read_charts(visible, outage, window, stored_servers)
     cluster = visible.clusters.get(outage.cluster)
     planned = await read_planned_work(visible, {outage.id: [Failure.of_outage(outage, now)]}, now)
     return OutageReport(
@@ -111,7 +113,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         entries=sort_by_time([*entries, *notifications.entries]),
         has_gap=len(recordings) > 1,
         acknowledged=None if is_story else _find_acknowledged(alerts),
-        clients=await _read_clients(visible, outage, now),
+        clients=await _read_clients(visible, outage, now, stored_servers),
         losses=await read_losses_in_outage(request, cluster, Period(outage.started_at, outage.end_as_of(now))),
         applications=_list_applications(visible, outage, alerts, related),
         alerts=listed_alerts,
@@ -168,23 +170,29 @@ def _build_note_entry(visible: Visible, scoped: ScopedNote) -> Entry:
     )
 
 
-async def _read_charts(visible: Visible, outage: Outage, window: Period) -> list[Chart]:
+async def _read_charts(visible: Visible, outage: Outage, window: Period, stored_servers: Sequence[Row]) -> list[Chart]:
     since = max(window.start, window.end - MAX_CHART_SPAN_MS)
     measures = list(map(Measure, CHART_TITLES))
-    lines = await visible.unfiltered.history.read_lines([outage.cluster], measures, since=since, until=window.end)
+    lines = await visible.unfiltered.history.read_lines(
+        [outage.cluster], measures, since=since, until=window.end, stored_servers=stored_servers
+    )
     was_down = outage.fault is FaultLocation.ENSEMBLE
     not_serving = [Period(outage.started_at, outage.end_as_of(window.end))] if was_down else []
     return build_charts(lines[outage.cluster], not_serving)
 
 
-async def _read_clients(visible: Visible, outage: Outage, now: int) -> AffectedClients | None:
+async def _read_clients(
+    visible: Visible, outage: Outage, now: int, stored_servers: Sequence[Row]
+) -> AffectedClients | None:
     if outage.kind not in MEASURED_KINDS or outage.impact is Impact.APP_UNAVAILABLE or outage.is_continuation:
         return None
     dashboard = visible.unfiltered
     # Later on, the servers' latest responses no longer say what there was before.
     has_just_begun = outage.is_ongoing and outage.duration_ms(now) < MINUTE_MS
     ensemble = dashboard.ensemble.latest(outage.cluster) if has_just_begun else None
-    return await read_impact(dashboard.history, outage.cluster, outage.started_at, ensemble)
+    return await read_impact(
+        dashboard.history, outage.cluster, outage.started_at, ensemble, stored_servers=stored_servers
+    )
 
 
 def _list_applications(

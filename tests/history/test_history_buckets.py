@@ -208,3 +208,8 @@ def test_charts_of_a_new_installation_have_all_points(age_minutes: int, hours: i
 def test_infinite_numbers_stay_within_a_block() -> None:
     opened = blocks.unpack(blocks.pack({"up": [(-math.inf, 0.0, math.inf)]}))
     assert all(map(math.isfinite, opened["up"][0] or ()))
+
+
+@pytest.mark.parametrize(("steps", "level"), [((60, 900), MINUTES), ((900,), QUARTERS), ((0,), None)])
+def test_resolution_whose_data_has_all_expired_is_skipped(steps: tuple[int, ...], level: object) -> None:
+    assert choose_resolution(DAY_MS, DAY_MS + HOUR_MS, 600, dict.fromkeys(steps, 0)) == level

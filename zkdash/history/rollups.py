@@ -162,8 +162,10 @@ def choose_resolution(since: int, until: int, points: int, oldest_at_by_step_s: 
 
     ms_per_point = (until - since) / max(1, points)
     data_begins_at = max(since, min(oldest_at_by_step_s.values(), default=since))
-    samples_reach_back = oldest_at_by_step_s.get(SAMPLES_STEP_S, data_begins_at) <= data_begins_at
-    minutes_reach_back = oldest_at_by_step_s.get(MINUTES.step_s, data_begins_at) <= data_begins_at + MINUTE_MS
+    # After zkdash was stopped for days, only coarse data may be left.
+    samples_begin_at = oldest_at_by_step_s.get(SAMPLES_STEP_S, math.inf if oldest_at_by_step_s else since)
+    samples_reach_back = samples_begin_at <= data_begins_at
+    minutes_reach_back = oldest_at_by_step_s.get(MINUTES.step_s, samples_begin_at) <= data_begins_at + MINUTE_MS
 
     if samples_reach_back and ms_per_point <= _MAX_MS_PER_POINT_FOR_SAMPLES:
         return None

@@ -15,11 +15,12 @@ MAX_LINE_CHARS = 500
 CONTEXT_CHARS = 100
 """How much a shortened line shows before and after its change. Several changes share this."""
 MIN_CONTEXT_CHARS = 20
-MAX_CHANGES = 20
+MAX_CHANGES = 100
 """The most changes that are told apart in a line. The equal text between further ones counts as changed."""
 MAX_PAIR_DISTANCE = 5
 """How many lines a line may have moved among the changed lines around it, and still be recognised."""
-ANCHOR_POSITIONS = (4 / 8, 2 / 8, 6 / 8, 1 / 8, 3 / 8, 5 / 8, 7 / 8)
+ANCHOR_POSITIONS = (0.5, 0.382, 0.618, 0.236, 0.764, 0.09, 0.91)
+"""They are uneven, or all would hit a change if those come at regular distances."""
 MIN_ANCHOR_CHARS = 4
 MAX_ANCHOR_CHARS = 32
 Span = tuple[int, int]
@@ -106,11 +107,16 @@ def _find_changes(old: str, new: str) -> list[_Change]:
     while pending:
         change = _trim(old, new, pending.popleft())
         may_split = len(changes) + len(pending) + 1 < MAX_CHANGES
-        if may_split and (halves := next(_split_at_common_text(old, new, change), None)):
+        if may_split and (halves := min(_split_at_common_text(old, new, change), key=_measure_shift, default=None)):
             pending += halves
         else:
             changes.append(change)
     return sorted(changes)
+
+
+def _measure_shift(halves: tuple[_Change, _Change]) -> int:
+    """Return how much text a split takes to be added or removed. In repetitive text, a wrong match needs more."""
+    return sum(abs((half.old_end - half.old_start) - (half.new_end - half.new_start)) for half in halves)
 
 
 def _trim(old: str, new: str, change: _Change) -> _Change:
@@ -124,11 +130,12 @@ def _trim(old: str, new: str, change: _Change) -> _Change:
 def _split_at_common_text(old: str, new: str, change: _Change) -> Iterator[tuple[_Change, _Change]]:
     """Yield what is before and after each sample of the old text that the new one contains, too."""
     old_start, old_end, new_start, new_end = change
-    length = max(MIN_ANCHOR_CHARS, min((old_end - old_start) // 8, MAX_ANCHOR_CHARS))
-    if old_end - old_start < length:
+    longest = max(MIN_ANCHOR_CHARS, min((old_end - old_start) // 8, MAX_ANCHOR_CHARS))
+    if old_end - old_start < longest:
         return
 
-    for position in ANCHOR_POSITIONS:
+    # A shorter sample fits between changes that are close together.
+    for length, position in itertools.product((longest, max(MIN_ANCHOR_CHARS, longest // 2)), ANCHOR_POSITIONS):
         offset = int((old_end - old_start - length) * position)
         in_old, expected = old_start + offset, new_start + offset
         anchor = old[in_old : in_old + length]

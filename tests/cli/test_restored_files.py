@@ -15,7 +15,6 @@ from zkdash.access.passwords import hash_password
 from zkdash.cli.program import main
 from zkdash.config.people import load_users
 
-pytestmark = pytest.mark.slow
 SAVED = "# Format 1\n[zookeeper:prod]\nservers = zk1:2181\n[alert:hook]\nurl = https://hooks.example.com/lost\n"
 DENIAL = "[grant:no-secrets]\nusers = *\nrole = none\npaths = /secrets\n\n"
 NAMES = ("zkdash.saved.ini", "zkdash.users", "zkdash.setup.crt", "zkdash.setup.key", "zkdash.sign-in.ini")
@@ -25,7 +24,7 @@ EVERYBODY = {"admin": {"ada", "bob"}, "operator": {"eve"}, "viewer": {"ada", "bo
 class Team:
     """An installation with three users, a cluster and a receiver, and its backup."""
 
-    def __init__(self, machine, backup):  # noqa: F811
+    def __init__(self, machine, backup):  # noqa: F811 - the imported fixture
         self.machine, self.backup, self.run = machine, backup, machine.run
         self.folder, self.users = machine.folder, machine.folder / "zkdash.users"
         machine.set_up()
@@ -64,7 +63,7 @@ class Team:
 
 
 @pytest.fixture
-def team(machine, tmp_path_factory):  # noqa: F811
+def team(machine, tmp_path_factory):  # noqa: F811 - the imported fixture
     return Team(machine, tmp_path_factory.mktemp("backups") / "backup")
 
 
@@ -107,7 +106,11 @@ def spoil(file, state):
 @pytest.mark.parametrize("state", ["missing", "empty", "cut off", "overwritten", "older", "newer"])
 @pytest.mark.parametrize("place", ["same machine", "new machine", "another installation"])
 @pytest.mark.parametrize(
-    "names", [pytest.param(NAMES, id="all"), *(pytest.param([name], id=name, marks=pytest.mark.long) for name in NAMES)]
+    "names",
+    [
+        pytest.param(NAMES, id="all", marks=pytest.mark.gate),
+        *(pytest.param([name], id=name, marks=pytest.mark.long) for name in NAMES),
+    ],
 )
 def test_files_are_those_of_the_backup_and_every_replaced_one_is_kept(team, place, names, state):
     move(team, place)
@@ -126,6 +129,7 @@ def test_files_are_those_of_the_backup_and_every_replaced_one_is_kept(team, plac
 
 
 @pytest.mark.parametrize("lost", ["nothing", "zkdash.users", "zkdash.sqlite*"])
+@pytest.mark.gate
 def test_removed_users_lowered_roles_and_old_passwords_do_not_return(team, lost):
     old_hash = team.get_hash("eve")
     for command in ("remove bob", "role eve viewer", "password eve", "add zoe"):
@@ -141,6 +145,7 @@ def test_removed_users_lowered_roles_and_old_passwords_do_not_return(team, lost)
         assert (team.get_hash("eve") == new_hash) is (lost != "zkdash.users")
 
 
+@pytest.mark.gate
 def test_old_copy_of_the_users_file_brings_nobody_back(team):
     old_hash = team.get_hash("eve")
     for command in ("remove bob", "role eve viewer", "password eve"):
@@ -153,6 +158,7 @@ def test_old_copy_of_the_users_file_brings_nobody_back(team):
     assert team.get_hash("eve") != old_hash
 
 
+@pytest.mark.gate
 def test_users_file_without_its_last_line_gets_advice_that_works(team):
     team.run("user", "remove", "bob")
     team.remove_by_hand("eve")
@@ -166,6 +172,7 @@ def test_users_file_without_its_last_line_gets_advice_that_works(team):
     assert set(load_users(team.users)) == {"ada", "eve"}
 
 
+@pytest.mark.gate
 def test_link_of_a_removed_user_is_not_said_to_work_again(team):
     for name in ("bob", "eve"):
         team.machine.add_link(name)
@@ -179,6 +186,7 @@ def test_link_of_a_removed_user_is_not_said_to_work_again(team):
     assert ('link "bob"' in output, 'link "eve"' in output) == (False, True)
 
 
+@pytest.mark.gate
 def test_password_that_setup_has_replaced_does_not_return(team):
     old_hashes = team.get_hash("ada"), team.get_hash("bob")
     team.machine.set_up()
@@ -190,6 +198,7 @@ def test_password_that_setup_has_replaced_does_not_return(team):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.gate
 def test_edits_by_hand_count_too(team, encoding):
     team.remove_by_hand("bob")
     team.edit("zkdash.users", "role:operator", "contractors")
@@ -207,6 +216,15 @@ def test_edits_by_hand_count_too(team, encoding):
     assert ("no-secrets" in [grant.name for grant in config.access.grants], config.web.public_url) == (True, URL)
 
 
+@pytest.mark.gate
+def test_admin_whom_setup_has_promoted_again_stays_one(team):
+    team.run("user", "role", "bob", "viewer")
+    team.run("setup", "bob", typed="\n")
+    team.restore()
+    assert team.list_roles() == EVERYBODY
+
+
+@pytest.mark.gate
 def test_access_that_was_given_since_goes(team):
     team.run("user", "role", "eve", "admin")
     team.run("user", "add", "zoe")
@@ -214,6 +232,7 @@ def test_access_that_was_given_since_goes(team):
     assert team.list_roles() == EVERYBODY
 
 
+@pytest.mark.gate
 def test_users_file_that_setup_has_begun_anew_removes_nobody(team):
     team.remove("zkdash.users")
     team.machine.set_up()
@@ -224,6 +243,7 @@ def test_users_file_that_setup_has_begun_anew_removes_nobody(team):
     assert (team.list_roles(), team.get_hash("ada")) == (EVERYBODY, new_hash)
 
 
+@pytest.mark.gate
 def test_later_backup_gives_back_whom_an_earlier_one_lacked(team):
     later = team.backup.with_name("later")
     team.run("user", "add", "zoe")
@@ -236,6 +256,7 @@ def test_later_backup_gives_back_whom_an_earlier_one_lacked(team):
     assert set(load_users(team.users)) == {"ada", "eve", "zoe"}
 
 
+@pytest.mark.gate
 def test_admin_whom_the_backups_grant_names_stays_one_after_setup_has_made_a_group(team):
     team.edit("zkdash.users", ":role:admin", "")
     team.edit("zkdash.sign-in.ini", "groups = role:admin", "users = ada")
@@ -248,6 +269,7 @@ def test_admin_whom_the_backups_grant_names_stays_one_after_setup_has_made_a_gro
 
 
 @pytest.mark.parametrize("place", ["same machine", "another installation"])
+@pytest.mark.gate
 def test_printed_commands_undo_a_restore(team, place):
     move(team, place)
     team.run("user", "add", "dan")
@@ -259,6 +281,7 @@ def test_printed_commands_undo_a_restore(team, place):
     assert (team.read_files(), team.machine.sql("SELECT * FROM audit")) == before
 
 
+@pytest.mark.gate
 def test_restore_fails_if_nobody_could_sign_in(team):
     for command in ("remove bob", "remove eve", "password ada"):
         team.run("user", *command.split())
@@ -272,6 +295,7 @@ def test_restore_fails_if_nobody_could_sign_in(team):
 
 
 @pytest.mark.parametrize("name", ["zkdash.saved.ini", "zkdash.users", "zkdash.setup.key", "zkdash.sign-in.ini"])
+@pytest.mark.gate
 def test_restore_fails_if_the_backup_itself_has_a_damaged_file(team, name):
     (team.folder / name).write_text("damaged\n")
     team.run("backup", str(team.backup))
@@ -282,6 +306,7 @@ def test_restore_fails_if_the_backup_itself_has_a_damaged_file(team, name):
     assert ("the backup is restored, but" in output, "To undo" in output) == (True, True)
 
 
+@pytest.mark.gate
 def test_clusters_of_the_command_line_count_for_the_check(team):
     team.machine.conf.write_text("[alert:ops]\nurl = https://hooks.example.com/ops\nclusters = test\n")
     assert "zkdash wouldn't start" in team.restore(code=1)
@@ -289,7 +314,8 @@ def test_clusters_of_the_command_line_count_for_the_check(team):
 
 
 @pytest.mark.parametrize(("lost", "code"), [("nothing", 0), ("zkdash.sign-in.ini", 1)])
-def test_backup_from_before_setup_never_turns_sign_in_off(machine, lost, code):  # noqa: F811
+@pytest.mark.gate
+def test_backup_from_before_setup_never_turns_sign_in_off(machine, lost, code):  # noqa: F811 - the imported fixture
     backup, saved = machine.folder / "backup", machine.folder / "zkdash.saved.ini"
     machine.start()
     machine.run("backup", str(backup))
@@ -302,6 +328,7 @@ def test_backup_from_before_setup_never_turns_sign_in_off(machine, lost, code): 
     assert (machine.needs_sign_in, "prod" in saved.read_text()) == (True, False)
 
 
+@pytest.mark.gate
 def test_bare_database_says_what_it_lacks_and_changes_no_file(team):
     shutil.copy(team.folder / "zkdash.sqlite", team.backup)
     assert "only a database, without clusters, receivers or users" in team.restore()
@@ -311,6 +338,7 @@ def test_bare_database_says_what_it_lacks_and_changes_no_file(team):
     assert "zkdash.sign-in.ini is missing" in team.restore(code=1)
 
 
+@pytest.mark.gate
 def test_backup_brings_sign_in_to_a_database_of_another_name(team, tmp_path_factory):
     team.edit("zkdash.sign-in.ini", "zkdash.users", "zkdash.users  # ours")
     assert "has secrets. Only its owner can read it." in team.run("backup", str(team.backup))
@@ -325,6 +353,7 @@ def test_backup_brings_sign_in_to_a_database_of_another_name(team, tmp_path_fact
     assert b"PRIVATE KEY" not in (folder / "other.db").read_bytes()
 
 
+@pytest.mark.gate
 def test_certificate_of_another_program_is_not_overwritten(team):
     move(team, "new machine")
     for name in ("zkdash.setup.crt", "zkdash.setup.key"):
@@ -336,6 +365,7 @@ def test_certificate_of_another_program_is_not_overwritten(team):
     assert team.read_files()["zkdash.setup.key"] == key != team.backed_up["zkdash.setup.key"]
 
 
+@pytest.mark.gate
 def test_key_that_cannot_be_read_fails_a_backup_and_is_repaired_by_a_restore(team):
     key = team.folder / "zkdash.setup.key"
     key.unlink()
@@ -346,6 +376,7 @@ def test_key_that_cannot_be_read_fails_a_backup_and_is_repaired_by_a_restore(tea
     assert team.read_files() == team.backed_up
 
 
+@pytest.mark.gate
 def test_restore_that_failed_at_a_file_still_knows_the_removals(team, monkeypatch):
     team.run("user", "remove", "bob")
     team.remove("zkdash.users")

@@ -55,6 +55,8 @@ def _apply_audit_log(user: User, changes: Sequence[PersonChange]) -> User | None
         match change.action:
             case "person-remove":
                 return None
+            case "setup":
+                user = with_role(user, "admin")
             case "person-role" if change.role:
                 user = with_role(user, change.role)
             case "person-role":

@@ -67,11 +67,12 @@ def restore_files(backed_up: Sequence[BackedUpFile], files: SetupFiles, lineage:
     if files.users in old:
         is_verified = lineage.is_same or bool(_parse_users(later.get(files.users)))
         _report_users(backed_up_users, users, _parse_users(current.get(files.users)), is_verified=is_verified)
-    if unaudited := escape_invisible(", ".join(list_unaudited(backed_up_users, users, lineage))):
-        say(
-            f"Only {files.users.name} shows these changes, and the audit log doesn't: {unaudited}. If that file was "
-            "cut off or an old copy, don't start zkdash yet: undo this restore, delete the file, and restore again."
-        )
+    _list_users(
+        f"Only {files.users.name} shows changes to these users, and the audit log doesn't",
+        list_unaudited(backed_up_users, users, lineage),
+        "If that file was cut off or an old copy, don't start zkdash yet: undo this restore, delete the file, "
+        "and restore again.",
+    )
     if files.sign_in in current and files.sign_in not in old:
         say("Sign-in stays on, although it was off at the time of the backup.")
     return RestoredFiles(written, {user.name for user in backed_up_users} - {user.name for user in users})
@@ -156,31 +157,27 @@ def _report_users(
     kept = [(user, restored[user.name]) for user in backed_up if user.name in restored]
     replaced_hashes = {user.hash for user in replaced}
     returned = [old.name for old, new in kept if old.hash == new.hash and old.hash not in replaced_hashes]
-    advice = "" if is_verified else " If one has left since, run zkdash user remove NAME."
+    regrouped = [old.name for old, new in kept if set(old.groups) != set(new.groups)]
+    with_new_password = {old.name for old, new in kept if old.hash != new.hash}
+    locked_out = {name for name in with_new_password if restored[name].hash not in replaced_hashes}
+    added_since = {user.name for user in replaced} - names_in_backup
 
-    for sentence, names in (
-        (f"These users can sign in as they did at the time of the backup: {{}}.{advice}", returned),
-        ("Removed after the backup, and still removed: {}.", names_in_backup - restored.keys()),
-        (
-            "These users keep the role or the groups that they got after the backup: {}.",
-            [old.name for old, new in kept if set(old.groups) != set(new.groups)],
-        ),
-        (
-            "These users keep the password that they got after the backup: {}.",
-            [old.name for old, new in kept if old.hash != new.hash and new.hash in replaced_hashes],
-        ),
-        (
-            "These users need a new password, because they got one after the backup, and it's lost: {}. "
-            "Run zkdash user password NAME.",
-            [old.name for old, new in kept if old.hash != new.hash and new.hash not in replaced_hashes],
-        ),
-        (
-            "These users aren't in the backup, and can no longer sign in: {}.",
-            {user.name for user in replaced} - names_in_backup,
-        ),
-    ):
-        if names:
-            say(sentence.format(escape_invisible(", ".join(sorted(names)))))
+    advice = "" if is_verified else "If one has left since, run zkdash user remove NAME."
+    _list_users("These users can sign in as they did at the time of the backup", returned, advice)
+    _list_users("Removed after the backup, and still removed", names_in_backup - restored.keys())
+    _list_users("These users keep the role or the groups that they got after the backup", regrouped)
+    _list_users("These users keep the password that they got after the backup", with_new_password - locked_out)
+    _list_users(
+        "These users need a new password, because they got one after the backup, and it's lost",
+        locked_out,
+        "Run zkdash user password NAME.",
+    )
+    _list_users("These users aren't in the backup, and can no longer sign in", added_since)
+
+
+def _list_users(heading: str, names: Collection[str], advice: str = "") -> None:
+    if names:
+        say(f"{heading}: {escape_invisible(', '.join(sorted(names)))}. {advice}".rstrip())
 
 
 def _get_text(file: BackedUpFile) -> str:

@@ -58,7 +58,7 @@ ALLOWED_ON_PAGES = {
     "min(events.id + ?)": "finds the first event of the shown period",
     "events.at >= ? AND events.at < ? ORDER BY events.id DESC": "sorts the events of the shown period",
     "AS is_earlier": "counts the alerts of the shown period",
-    "AS times_fired": "likewise",
+    "AS times_fired": "counts the alerts and relapses of the shown period",
     "server_changes.now = ? AND server_changes.at >= ?": "looks for elections in the shown period",
     "ORDER BY outages.ended_at DESC": "skips the other kinds of records in the shown period",
     "> ? AND server_changes.at <= ? ORDER BY server_changes.at DESC": "finds where the newest changes begin",

@@ -16,7 +16,7 @@ CONTEXT_CHARS = 100
 """How much a shortened line shows before and after its change. Several changes share this."""
 MIN_CONTEXT_CHARS = 20
 MAX_CHANGES = 100
-"""The most changes that are told apart in a line. The equal text between further ones counts as changed."""
+"""How many changes in a line are marked separately. Further ones are marked together with the text between them."""
 MAX_PAIR_DISTANCE = 5
 """How many lines a line may have moved among the changed lines around it, and still be recognised."""
 ANCHOR_POSITIONS = (0.5, 0.382, 0.618, 0.236, 0.764, 0.09, 0.91)

@@ -180,6 +180,7 @@ def _anticipate_incident(pending: PendingRule, cluster: str, *, incident_id: int
         opened_at=since,
         opened_event_id=0,
         last_seen_at=pending.at,
+        paths=pending.paths,
     )
 
 

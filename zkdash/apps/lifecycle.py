@@ -18,6 +18,7 @@ from zkdash.apps.model import MAX_LISTED_NAMES, Problem, Rule
 from zkdash.apps.standing import Dismissal, ForgottenProblem, Presence, Standing
 from zkdash.common.events import Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.common.team_paths import with_all_below
 from zkdash.common.words import listed
 
 CLEAN_REMOVAL_MS = 30_000
@@ -255,7 +256,8 @@ def _report_deleted_znodes(history: History, status: ApplicationStatus) -> list[
         return []
 
     text = f"Its znodes were deleted from {listed(paths, MAX_LISTED_NAMES)}."
-    return [Problem(Rule.UNAVAILABLE, text, "znodes", Severity.CRITICAL, count=len(paths))]
+    subtrees = tuple(with_all_below(path) for path in paths if path != "/")
+    return [Problem(Rule.UNAVAILABLE, text, "znodes", Severity.CRITICAL, count=len(paths), affected_paths=subtrees)]
 
 
 def _has_vanished_while_running(history: History, status: ApplicationStatus) -> bool:

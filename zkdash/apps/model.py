@@ -68,7 +68,7 @@ class Problem:
     the problem lasts. `path` is the znode that shows it. `since` is when it began (UTC ms), if a znode's stat tells.
     A `brief` problem usually passes within seconds, so that it's no event of its own. `count` is how many parts it
     affects, and `parts` are their names, if they have any: a problem that an operator has forgotten is reported again
-    when it affects more or other ones.
+    when it affects more or other ones. `affected_paths` are the znodes that it's about, if `path` is only one of them.
     """
 
     rule: Rule
@@ -80,6 +80,11 @@ class Problem:
     brief: bool = False
     count: int = 1
     parts: tuple[str, ...] = ()
+    affected_paths: tuple[str, ...] = ()
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        return self.affected_paths or (self.path,)
 
     @property
     def id(self) -> str:
@@ -93,13 +98,14 @@ class TimedProblem:
     """A condition that becomes a problem if it lasts longer than the limit of its `rule`.
 
     `text` describes it, to be followed by a duration: "worker-1 has held /locks/export for". It began between
-    `earliest` and `since` (UTC ms).
+    `earliest` and `since` (UTC ms). `path` is the znode that shows it.
     """
 
     rule: Rule
     text: str
     since: int
     earliest: int
+    path: str = ""
 
 
 @dataclass(frozen=True, slots=True)

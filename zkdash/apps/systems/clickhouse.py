@@ -306,7 +306,9 @@ def _report_dead_servers(tables: Iterable[ReplicatedTable], dead_servers: Iterab
         backlog_note = f", {count(task_count, 'task')} behind" if task_count else ""
         text = f"{server} is down: it hosts replicas of {count(len(replicas), 'table')}{backlog_note}."
         first_table, first_replica = replicas[0]
-        yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{first_table.path}/replicas/{first_replica.name}")
+        path = f"{first_table.path}/replicas/{first_replica.name}"
+        affected_paths = tuple(table.path for table, _ in replicas)
+        yield Problem(Rule.MEMBER_MISSING, text, server, path=path, affected_paths=affected_paths)
 
 
 def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Iterator[Problem]:

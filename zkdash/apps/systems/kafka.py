@@ -497,7 +497,8 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
         )
     if (more_topics := len(offline_by_topic) - MAX_TOPIC_PROBLEMS) > 0:
         text = f"{more_topics:,} more topics have offline partitions."
-        yield Problem(Rule.UNAVAILABLE, text, "*", Severity.CRITICAL, count=more_topics)
+        topic_paths = tuple(znodes.path(f"brokers/topics/{name}") for name in list(offline_by_topic)[-more_topics:])
+        yield Problem(Rule.UNAVAILABLE, text, "*", Severity.CRITICAL, count=more_topics, affected_paths=topic_paths)
 
     if electing := sum(partition.electing for topic in kafka.topics_in_use for partition in topic.partitions):
         text = f"{count(electing, 'partition')} offline until the controller elects a new leader."

@@ -128,7 +128,7 @@ class Locks(Model):
             earliest = queue.held_earliest
             if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK) and since is not None and earliest is not None:
                 text = f"{_describe_client(queue.holders[0])} has held {queue.path} for"
-                yield TimedProblem(rule=Rule.LOCK_HELD, text=text, since=since, earliest=earliest)
+                yield TimedProblem(rule=Rule.LOCK_HELD, text=text, since=since, earliest=earliest, path=queue.path)
 
     def find_queue(self, path: str) -> Queue | None:
         """Return the queue at `path`, or the queue of the entry at `path`; None if there is none."""
@@ -358,9 +358,8 @@ def _describe_deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
     """Describe a deadlock. `cycle` contains each client with the queue that it's waiting in."""
     waits = [f"{_describe_client(entry)} is waiting for {queue.path}" for entry, queue in cycle]
     text = f"Possible deadlock: {'; '.join(waits)}. Each holds a lock that another needs."
-    subject = " ".join(sorted(queue.path for _, queue in cycle))
-    _, first_queue = cycle[0]
-    return Problem(Rule.DEADLOCK, text, subject, Severity.CRITICAL, first_queue.path)
+    locks = tuple(queue.path for _, queue in cycle)
+    return Problem(Rule.DEADLOCK, text, " ".join(sorted(locks)), Severity.CRITICAL, locks[0], affected_paths=locks)
 
 
 def _describe_client(entry: Entry) -> str:

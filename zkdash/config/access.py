@@ -121,7 +121,7 @@ def parse_granted_paths(text: str) -> tuple[str, ...]:
     return tuple(path for path in paths if not any(is_within(each, path) for each in excepted))
 
 
-def _parse_paths(text: str) -> tuple[str, ...]:
+def parse_required_paths(text: str) -> tuple[str, ...]:
     paths = parse_granted_paths(text)
     if not paths:
         raise ValueError("write at least one path, such as /")
@@ -154,7 +154,7 @@ class GrantConfig:
     and revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
     clusters: tuple[str, ...] = option("clusters", "*", parse_selector)
     """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments."""
-    paths: tuple[str, ...] = option("paths", "/", _parse_paths, form=Form.NAMES)
+    paths: tuple[str, ...] = option("paths", "/", parse_required_paths, form=Form.NAMES)
     """Only these znodes and their subtrees: paths, separated by commas or on lines of their own. They begin below the
     cluster's own path. Put a path with a comma, a space or a # between backticks."""
     unmask: bool = option("unmask", "no", yes_no)

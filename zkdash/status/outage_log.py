@@ -29,6 +29,7 @@ from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import execute_batch, find_row, parse_numbers
 from zkdash.store.rows import Row
 from zkdash.store.schema import outages
+from zkdash.store.teams import Teams
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import is_momentary
 
@@ -97,9 +98,9 @@ class OutageLog:
         kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
         return await self._read_records(outage_rows.find_during, periods, kinds)
 
-    async def find_marked(self, clusters: Collection[str], since: int, limit: int) -> dict[Outage, int]:
+    async def find_marked(self, clusters: Collection[str], since: int, limit: int, teams: Teams) -> dict[Outage, int]:
         """Return the records whose marks were set or removed last, and when that was (UTC ms)."""
-        rows = await self._store.read(outage_rows.find_marked, clusters, since, limit)
+        rows = await self._store.read(outage_rows.find_marked, clusters, since, limit, teams)
         return {outage_from_row(row): row["marked_at"] for row in rows}
 
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
@@ -226,9 +227,9 @@ class OutageLog:
     async def _read_by_ids(self, ids: Collection[int]) -> list[Outage]:
         return await self._read_records(outage_rows.find_by_ids, ids) if ids else []
 
-    async def read_disruptions(self, clusters: Collection[str], since: int) -> dict[str, PeriodIndex]:
+    async def read_disruptions(self, clusters: Collection[str], since: int, teams: Teams) -> dict[str, PeriodIndex]:
         """Return when each cluster had lost data, or an outage of an application. That is no downtime."""
-        times = _group_by_cluster(await self._store.read(outage_rows.find_disruptions, clusters, since))
+        times = _group_by_cluster(await self._store.read(outage_rows.find_disruptions, clusters, since, teams))
         now = self._now()
         return {name: PeriodIndex(*_parse_starts_and_ends(times[name], "disruption", now)) for name in clusters}
 

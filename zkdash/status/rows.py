@@ -20,9 +20,8 @@ def outage_from_row(row: Row) -> Outage:
 
 def repeats_from_row(row: Row) -> RepeatedOutage:
     """Convert a row of `store.outages.sum_up_repeats`."""
-    columns = {
-        name: row[name] for name in ("id", "cluster", "event_id", "rule", "subject", "name", "started_at", "ended_at")
-    }
+    names = ("id", "cluster", "event_id", "rule", "subject", "name", "started_at", "ended_at", "paths")
+    columns = {name: row[name] for name in names}
     fault = FaultLocation(row["fault"]) if row["fault_count"] == 1 else FaultLocation.UNKNOWN
     ids = frozenset(parse_numbers(row["repeat_ids"]))
     return RepeatedOutage(

@@ -11,6 +11,7 @@ from sqlalchemy import ColumnElement, Select, and_, func, or_, select
 from zkdash.store.queries import build_conditions, execute_batch
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, events, server_changes
+from zkdash.store.teams import Teams, concerns_teams
 
 _event, _change = events.c, server_changes.c
 _SERVING = ("leader", "follower", "observer", "standalone", "load-balancer")
@@ -26,6 +27,7 @@ class ActivityFilter:
     subjects: Collection[str] | None = None
     only_elections: bool = False
     only_events: bool = False
+    teams: Teams | None = None
 
     @property
     def has_events(self) -> bool:
@@ -128,6 +130,7 @@ def _match_events(filters: ActivityFilter) -> list[ColumnElement[bool]]:
         (filters.clusters, _event.cluster.in_),
         (filters.states, _event.to_state.in_),
         (filters.subjects, _event.subject.in_),
+        (filters.teams or None, lambda teams: concerns_teams(events, teams)),
     )
 
 

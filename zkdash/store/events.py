@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from functools import cache
+from functools import lru_cache
 from typing import Any, TypedDict, Unpack, cast
 
 from sqlalchemy import ColumnElement, Integer, bindparam, case, func, literal_column, select, text
@@ -22,6 +22,7 @@ from zkdash.store.queries import (
 )
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, conditions, deliveries, delivery_incidents, events, incidents, runs
+from zkdash.store.teams import Teams, concerns_teams
 
 # The key of PostgreSQL's advisory lock for assigning event ids. Any number works if all replicas use the same.
 EVENT_LOCK_KEY = 7_264_737_001
@@ -88,6 +89,7 @@ class EventFilter(TypedDict, total=False):
     before: int | None
     after: int | None
     limit: int
+    teams: Teams | None
     by_time: bool
     """Sort by time instead of id, oldest first. This reads only the period, however many events precede it."""
 
@@ -96,9 +98,13 @@ async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[R
     """Return the events that match the filter."""
     values = {name: value for name, value in filters.items() if value is not None}
     is_by_time = bool(values.pop("by_time", False))
+    values.pop("teams", None)
+    is_concerned = concerns_teams(events, filters.get("teams"))
     has_lowest_id = bool(filters.get("since")) and "clusters" not in values
     parameters = {name: list(value) if isinstance(value, Collection) else value for name, value in values.items()}
-    query = _build_search(frozenset(values) - {"limit"}, is_by_time=is_by_time, has_lowest_id=has_lowest_id)
+    query = _build_search(
+        frozenset(values) - {"limit"}, is_concerned, is_by_time=is_by_time, has_lowest_id=has_lowest_id
+    )
     return await fetch(connection, query, {"limit": 200} | parameters)
 
 
@@ -114,9 +120,11 @@ _CONDITION_BY_FILTER = {
 }
 
 
-@cache  # building it takes longer than running it
-def _build_search(filter_names: frozenset[str], *, is_by_time: bool, has_lowest_id: bool) -> Select[Any]:
-    conditions = [_CONDITION_BY_FILTER[name] for name in sorted(filter_names)]
+@lru_cache(maxsize=1024)  # building it takes longer than running it
+def _build_search(
+    filter_names: frozenset[str], is_concerned: ColumnElement[bool], *, is_by_time: bool, has_lowest_id: bool
+) -> Select[Any]:
+    conditions = [*(_CONDITION_BY_FILTER[name] for name in sorted(filter_names)), is_concerned]
     limit = bindparam("limit", type_=Integer)
     if is_by_time:
         return select(events).where(*conditions).order_by(events.c.at, events.c.id).limit(limit)

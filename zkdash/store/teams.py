@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping
+from functools import lru_cache
 
 from sqlalchemy import ColumnElement, FromClause, false, func, or_, true
 
@@ -13,15 +14,17 @@ type Teams = Mapping[str, tuple[str, ...]]
 
 def concerns_teams(table: FromClause, teams: Teams | None) -> ColumnElement[bool]:
     """Return the condition for a table with the columns `cluster` and `paths`."""
-    if not teams:
-        return true()
+    return _build_condition(table, frozenset(teams.items())) if teams else true()
 
+
+@lru_cache(maxsize=1024)
+def _build_condition(table: FromClause, teams: frozenset[tuple[str, tuple[str, ...]]]) -> ColumnElement[bool]:
     clusters_by_team = defaultdict(list)
-    for cluster, team in teams.items():
+    for cluster, team in sorted(teams):
         clusters_by_team[team].append(cluster)
 
     cluster_column, paths = table.c.cluster, table.c.paths
-    alternatives = [paths == "", cluster_column.not_in(list(teams))]
+    alternatives = [paths == "", cluster_column.not_in([cluster for cluster, _ in teams])]
     for team, clusters in clusters_by_team.items():
         # In SQLite, LIKE would ignore case.
         has_part = (func.replace(paths, part, "") != paths for part in list_parts_that_concern(team))

@@ -6,6 +6,7 @@ Source: org.apache.curator.x.discovery.ServiceInstance of Curator 5.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
@@ -34,6 +35,10 @@ class Service:
     name: str
     instances: tuple[RegisteredInstance, ...]
 
+    @property
+    def path(self) -> str:
+        return paths.parent(self.instances[0].path) or ""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registry(Model):
@@ -41,12 +46,14 @@ class Registry(Model):
 
     services: tuple[Service, ...]
 
+    def within(self, sees: Callable[[str], bool]) -> Registry | None:
+        return _build_model(service for service in self.services if sees(service.path))
+
     def member_groups(self) -> list[MemberGroup]:
         groups = []
         for service in self.services:
             addresses = tuple(instance.address for instance in service.instances)
-            path = paths.parent(service.instances[0].path) or ""
-            groups.append(MemberGroup("instance", addresses, service=service.name, path=path))
+            groups.append(MemberGroup("instance", addresses, service=service.name, path=service.path))
         return groups
 
 
@@ -61,8 +68,11 @@ def _looks_like_root(child_names: ChildNames, path: str) -> bool:
 def _read_model(reading: Reading) -> Registry | None:
     """Read a registry. Return None if no instance has an address: names alone don't prove that this is a registry."""
     znodes = reading.root
-    services = tuple(Service(name, _read_instances(znodes, name)) for name in znodes.names())
-    services = tuple(service for service in services if service.instances)
+    return _build_model(Service(name, _read_instances(znodes, name)) for name in znodes.names())
+
+
+def _build_model(all_services: Iterable[Service]) -> Registry | None:
+    services = tuple(service for service in all_services if service.instances)
     if not services:
         return None
     instance_count = sum(len(service.instances) for service in services)

@@ -5,7 +5,7 @@ Sources: org.apache.dubbo.registry.zookeeper.ZookeeperRegistry and UrlUtils.isMa
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -52,6 +52,11 @@ class Interface:
     applications: Mapping[str, int] = field(default_factory=dict)
 
     @property
+    def path(self) -> str:
+        any_endpoint, *_ = (*self.providers, *self.consumers)
+        return paths.ancestors(any_endpoint.path)[-2]
+
+    @property
     def serves_all_consumers(self) -> bool:
         """Whether each consumer has a provider."""
         return not self.unserved_consumers
@@ -73,14 +78,18 @@ class Dubbo(Model):
 
     interfaces: tuple[Interface, ...]
 
+    def within(self, sees: Callable[[str], bool]) -> Dubbo | None:
+        interfaces = [interface for interface in self.interfaces if sees(interface.path)]
+        names = {interface.name for interface in interfaces}
+        problems = tuple(problem for problem in self.problems if problem.subject in names)
+        return _build_model(interfaces, problems) if interfaces else None
+
     def member_groups(self) -> list[MemberGroup]:
         groups = []
         for interface in self.interfaces:
             addresses = tuple(provider.address for provider in interface.providers)
             unnamed = ("",) * sum(interface.applications.values())
-            any_endpoint, *_ = (*interface.providers, *interface.consumers)
-            path = paths.ancestors(any_endpoint.path)[-2]
-            groups.append(MemberGroup("provider", addresses + unnamed, service=interface.name, path=path))
+            groups.append(MemberGroup("provider", addresses + unnamed, service=interface.name, path=interface.path))
             groups.append(MemberGroup("consumer", ("",) * len(interface.consumers), is_counted=False))
         return groups
 
@@ -118,6 +127,10 @@ def _read_model(reading: Reading) -> Dubbo | None:
         for interface in interfaces
         if not interface.serves_all_consumers and interface.name not in unreadable_names
     )
+    return _build_model(interfaces, problems)
+
+
+def _build_model(interfaces: Sequence[Interface], problems: tuple[Problem, ...]) -> Dubbo:
     summary = count(len(interfaces), "interface")
     if problems:
         summary += f", {len(problems):,} without providers"

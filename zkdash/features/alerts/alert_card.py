@@ -70,7 +70,7 @@ def build_alert_card(
         step = FirstStep("Check these znodes, and the application that writes them.")
         return replace(card, step=step, znode_path=find_path_to_open(alert.subject))
     if is_about_data(alert.rule):
-        application = find_application(dashboard.apps.latest(cluster.name), cluster, alert.subject)
+        application = find_application(dashboard.apps.latest(cluster.name), cluster, alert)
         impact = summarize_problems(application) if application and application.problems else card.impact
         return replace(card, application=application, impact=impact)
 

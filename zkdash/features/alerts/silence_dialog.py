@@ -70,11 +70,10 @@ def apply_scope(typed: Mapping[str, str]) -> dict[str, str]:
 
 def list_choices(visible: Visible, clusters: Sequence[str], about: str) -> list[Choice]:
     """Return the problems of visible clusters that a link is `about`: the ids of alerts, or a word for any."""
-    current = visible.unfiltered.alerts.current
     scopes = list_scopes(
         _list_alerts(visible, clusters),
         chosen_ids=set(filter(None, map(parse_id, about.split(",")))),
-        silenced_ids={alert_id for name in clusters for alert_id in current.get(name).silenced_ids},
+        silenced_ids={alert_id for name in clusters for alert_id in visible.alerts.current(name).silenced_ids},
         show_subject=lambda alert: visible.alerts.reader.redact_incident(alert).subject,
     )
     return [_to_choice(visible, scope, clusters) for scope in islice(scopes, _MAX_PROBLEMS if about else 0)]
@@ -92,11 +91,10 @@ def _list_server_choices(visible: Visible, clusters: Sequence[str], subjects: Se
 
 def _list_alerts(visible: Visible, clusters: Sequence[str]) -> list[Incident]:
     """Return the open alerts, and those that cards already show as problems while their rules still wait."""
-    current = visible.unfiltered.alerts.current
-    open_alerts = {each.id: each for name in clusters for group in current.get(name).groups for each in group.incidents}
+    open_alerts = {each.id: each for name in clusters for each in visible.alerts.current(name).incidents}
     pending = [
         alert
-        for alert in current.predict_incidents()
+        for alert in visible.alerts.predict_incidents()
         if alert.rule in (SERVER_DOWN, QUORUM_AT_RISK) or is_about_data(alert.rule) or alert.triggers_other_rules
         if not set(clusters).isdisjoint(visible.alerts.list_affected_clusters(alert))
     ]

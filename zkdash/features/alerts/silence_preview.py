@@ -11,7 +11,6 @@ from zkdash.common.globs import list_exceptions
 from zkdash.common.words import listed
 from zkdash.features.alerts.silence_scopes import to_pattern
 from zkdash.features.alerts.silence_subjects import list_covered_clusters, list_warnings, name_covered_servers
-from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
 
 _MAX_NAMED = 8
@@ -38,7 +37,7 @@ def preview_silence(visible: Visible, matchers: Matchers) -> SilencePreview:
         what=_describe_subjects(matchers, name_covered_servers(visible, matchers)),
         where=listed(clusters, _MAX_NAMED),
         limits=_describe_limits(matchers),
-        alert_count=_count_muted_alerts(visible.unfiltered, matchers, clusters),
+        alert_count=_count_muted_alerts(visible, matchers, clusters),
         leaves_out_paths=not all(names.issuperset(list_paths(name)) for name in clusters),
         spares_total_failure=matchers.spares_total_failure,
         warnings=list_warnings(visible, matchers),
@@ -69,16 +68,16 @@ def _describe_limits(matchers: Matchers) -> str:
     return ", ".join(limits)
 
 
-def _count_muted_alerts(dashboard: Dashboard, matchers: Matchers, clusters: Sequence[str]) -> int:
+def _count_muted_alerts(visible: Visible, matchers: Matchers, clusters: Sequence[str]) -> int:
     """Count the open alerts that the silence matches, and mutes together with those of other paths."""
-    current = dashboard.alerts.current
+    dashboard = visible.unfiltered
     silences: set[Silence | SilenceDraft] = {SilenceDraft(matchers, reason="", author="")}
     for name in dashboard.clusters.names():
-        silences.update(current.get(name).partial_silences)
+        silences.update(dashboard.alerts.current.get(name).partial_silences)
 
     matching_by_id: dict[int, Incident] = {}
     for name in clusters:
-        for group in current.get(name).groups:
-            matching_by_id |= {each.id: each for each in group.incidents if matchers.matches_problem(each)}
+        alerts = visible.alerts.current(name).incidents
+        matching_by_id |= {each.id: each for each in alerts if matchers.matches_problem(each)}
     lookup = dashboard.alerts.names
     return sum(bool(find_silences_of_incident(silences, each, lookup)) for each in matching_by_id.values())

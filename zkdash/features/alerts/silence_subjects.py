@@ -116,7 +116,7 @@ def _list_unmatched_subjects(visible: Visible, matchers: Matchers, name_by_addre
             )
             statuses = visible_applications(dashboard.apps.latest(name), cluster).statuses
             known.update(to_incident_subject(status.application) for status in statuses)
-        for group in dashboard.alerts.current.get(name).groups:
+        for group in visible.alerts.current(name).groups:
             known.update(visible.alerts.reader.redact_incident(alert).subject for alert in group.incidents)
 
     def matches_something(pattern: str) -> bool:

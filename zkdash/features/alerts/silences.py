@@ -165,7 +165,7 @@ async def _list_other_covered_alerts(visible: Visible, silence: Silence) -> list
     render_again(_PENDING_POLL_S)
 
     muted_ids = {alert.id for alert in await visible.alerts.muted_by(silence.id)}
-    alerts = [*list_open_alerts(visible), *visible.unfiltered.alerts.current.predict_incidents()]
+    alerts = [*list_open_alerts(visible), *visible.alerts.predict_incidents()]
     covered = [
         visible.alerts.to_visible_incident(alert)
         for alert in alerts

@@ -10,7 +10,6 @@ from zkdash.common.spans import DAY_MS
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageFilter, OutageKind
-from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
 
 RECOVERY_SHOWN_FOR_MS = 3_600_000
@@ -48,13 +47,12 @@ async def read_outage_context(
     visible: Visible, cluster: str, recent_outages: Sequence[Outage], now: int
 ) -> OutageContext:
     """Read what is known about a cluster's current or latest outage. Raises StoreUnavailable."""
-    dashboard = visible.unfiltered
     condition = visible.status.get(cluster)
     if condition.is_lost:
         since = _find_start_of_loss(recent_outages, condition.since)
         return OutageContext(
             previous=await _read_previous_outages(visible, cluster, before=since),
-            application_titles=await _read_application_titles(dashboard, cluster, now),
+            application_titles=await _read_application_titles(visible, cluster, now),
         )
 
     return OutageContext(recovered=find_recent_recovery(recent_outages, now) if condition.is_connected else None)
@@ -100,8 +98,9 @@ async def _read_previous_outages(visible: Visible, cluster: str, *, before: int)
     return PreviousOutages(uptime.outage_count, latest=newest, monitored_ms=uptime.monitored_ms)
 
 
-async def _read_application_titles(dashboard: Dashboard, cluster: str, now: int) -> tuple[str, ...]:
-    if dashboard.apps.latest(cluster).statuses:
+async def _read_application_titles(visible: Visible, cluster: str, now: int) -> tuple[str, ...]:
+    dashboard = visible.unfiltered
+    if dashboard.apps.latest(cluster).statuses or not visible.permissions.sees_whole(cluster):
         return ()
     type_by_name = application_types()
     logged_types = await dashboard.events.list_application_types(cluster, now - LOOKBACK_MS)

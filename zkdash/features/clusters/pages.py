@@ -133,7 +133,7 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
     visible = visible_to(request)
     now = now_ms()
     servers = [server.name for server in views.latest_status(cluster.name).servers]
-    alerts = request.app[ZKDASH].alerts.current.get(cluster.name)
+    alerts = visible.alerts.current(cluster.name)
 
     availability = await read_uptime_by_window(visible, cluster.name, now)
     watched_ms = availability["24h"].monitored_ms
@@ -159,7 +159,7 @@ def _build_placeholders(request: web.Request, cluster: ClusterReader) -> StoredP
     """Return what the page shows while the store can't be read."""
     now = now_ms()
     servers = [server.name for server in request.app[CLUSTER_VIEWS].latest_status(cluster.name).servers]
-    alerts = request.app[ZKDASH].alerts.current.get(cluster.name)
+    alerts = visible_to(request).alerts.current(cluster.name)
     period = TimelineQuery(range=choose_time_range(cluster, alerts, watched_ms=0, now=now))
 
     lanes = chart_marks.render_lanes(

@@ -497,7 +497,7 @@ def _list_action_hits(
 
 
 def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) -> Hit | None:
-    for group in viewer.unfiltered.alerts.current.get(cluster.name).groups:
+    for group in viewer.alerts.current(cluster.name).groups:
         if group.unacknowledged:
             href = f"{urls.url_for_incident(group.unacknowledged.id)}#act"
             return Hit(f"Acknowledge {cluster.label}", href, "active alert", keywords=f"{cluster.name} ack", rank=rank)

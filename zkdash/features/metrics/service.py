@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import platform
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -38,6 +38,7 @@ from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.api import EventStreams
+from zkdash.status.model import ClusterCondition
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.server_history import find_servers_ever_in_state
 from zkdash.web.core import Dashboard, SitePart
@@ -109,18 +110,21 @@ class Metrics(SitePart, Collector):
         """Return everything that somebody may see: all metrics, or those of visible clusters."""
         if permissions.may_monitor_zkdash:
             return self.registry.collect()
-        return self._collect_clusters(Visible(self._dashboard, permissions).clusters.names())
+        visible = Visible(self._dashboard, permissions)
+        return self._collect_clusters(visible.clusters.names(), visible.status.get)
 
     def collect(self) -> Iterator[Metric]:
         """Return all metrics except the histogram and those of the process."""
-        yield from self._collect_clusters(self._dashboard.clusters.names())
+        yield from self._collect_clusters(self._dashboard.clusters.names(), self._dashboard.status.get)
         yield from self._collect_own_metrics()
 
-    def _collect_clusters(self, names: Collection[str]) -> Iterator[Metric]:
+    def _collect_clusters(
+        self, names: Collection[str], get_status: Callable[[str], ClusterCondition]
+    ) -> Iterator[Metric]:
         """Return the metrics of these clusters and their servers."""
         included = set(names)
         clusters = [cluster for cluster in self._dashboard.clusters if cluster.name in included]
-        condition_by_cluster = {name: self._dashboard.status.get(name) for name in names}
+        condition_by_cluster = {name: get_status(name) for name in names}
         yield from build_status_families(condition_by_cluster)
         yield from build_state_families(clusters, condition_by_cluster)
         yield build_tag_family(clusters)

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.alerts.incidents import Incident
 from zkdash.common.tags import ClusterIdentity
+from zkdash.common.team_paths import concerns
 from zkdash.config.web import StatusConfig
 from zkdash.features.notes import queries
 from zkdash.features.notes.model import Destination, InternalNote, Note, PublicNote
@@ -32,6 +33,8 @@ class ScopedNote:
     note: Note
     clusters: Sequence[str]
     pages: Sequence[StatusConfig] = ()
+    paths: str = ""
+    """Those of a public note's alert."""
 
     @property
     def url(self) -> str:
@@ -49,7 +52,11 @@ class ScopedNote:
     def is_listed_for(self, visible: Visible) -> bool:
         """Return whether somebody may know that it exists."""
         is_allowed = visible.policy.notes or (visible.policy.public_notes and self.is_for_anyone)
-        return is_allowed and all(map(visible.permissions.sees_cluster, self.clusters))
+        permissions = visible.permissions
+        return is_allowed and all(
+            permissions.sees_cluster(cluster) and concerns(self.paths, permissions.team_paths(cluster))
+            for cluster in self.clusters
+        )
 
     def is_readable_by(self, visible: Visible) -> bool:
         """Return whether somebody may read its text. It gives nothing away to those who see what its author saw."""
@@ -90,7 +97,10 @@ def list_choices(dashboard: Dashboard, alert: Incident, clusters: Iterable[str])
     """Return where a note on an alert can be published for each of these clusters."""
     if not may_be_on_status_pages(alert):
         return []
-    choices = [DestinationChoice(cluster, find_status_pages(dashboard, cluster)) for cluster in clusters]
+    choices = [
+        DestinationChoice(cluster, _keep_concerned(find_status_pages(dashboard, cluster), alert))
+        for cluster in clusters
+    ]
     return [choice for choice in choices if choice.pages]
 
 
@@ -99,6 +109,10 @@ def find_status_pages(dashboard: Dashboard, cluster: str) -> list[StatusConfig]:
     watched = dashboard.clusters.get(cluster)
     identity = watched.config.identity if watched else ClusterIdentity(cluster, is_trusted=False)
     return [page for page in dashboard.config.sharing.statuses if page.shows(identity)]
+
+
+def _keep_concerned(pages: Iterable[StatusConfig], alert: Incident) -> list[StatusConfig]:
+    return [page for page in pages if concerns(alert.paths, page.team)]
 
 
 async def read_public_notes(dashboard: Dashboard, alert_ids: Collection[int]) -> dict[int, list[ScopedNote]]:
@@ -133,7 +147,9 @@ def scope_public_note(dashboard: Dashboard, note: PublicNote, alert: Incident) -
         pages = list(dashboard.config.sharing.statuses)
         for cluster in clusters:
             pages = [page for page in find_status_pages(dashboard, cluster) if page in pages]
-    return ScopedNote(note, clusters, pages if may_be_on_status_pages(alert) else ())
+    return ScopedNote(
+        note, clusters, _keep_concerned(pages, alert) if may_be_on_status_pages(alert) else (), alert.paths
+    )
 
 
 def _may_have_had_status_page(dashboard: Dashboard, cluster: str) -> bool:

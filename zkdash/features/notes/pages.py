@@ -45,7 +45,9 @@ async def list_notes(request: web.Request) -> web.Response:
     if not visible.permissions.sees_every_cluster:  # a shared alert is stored for any one cluster on the servers
         names = visible.clusters.names()
         clusters = {*names, *dashboard.events.cluster_log.list_all_neighbours(names)}
-    found = await dashboard.store.read(queries.find_latest_public, clusters, before, PAGE_SIZE + 1)
+    found = await dashboard.store.read(
+        queries.find_latest_public, clusters, before, PAGE_SIZE + 1, visible.clusters.teams
+    )
     notes = [_claim_if_own(request, scope_public_note(dashboard, note, alert)) for note, alert in found[:PAGE_SIZE]]
 
     url = url_for("/notes")

@@ -21,8 +21,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     if visible.policy.notes or not visible.policy.public_notes:
         return Markup()
 
-    groups = visible.unfiltered.alerts.current.get(cluster.name).groups
-    alert_ids = [alert.id for group in groups for alert in group.incidents]
+    alert_ids = [alert.id for alert in visible.alerts.current(cluster.name).incidents]
     notes = [
         scoped.note
         for scoped in chain.from_iterable((await read_public_notes(visible.unfiltered, alert_ids)).values())

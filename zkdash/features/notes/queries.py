@@ -13,6 +13,7 @@ from zkdash.store.incidents import find_by_ids
 from zkdash.store.queries import execute_batch, fetch, find_row, insert_one, is_among, update_rows
 from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection, incidents, outage_notes, public_notes
+from zkdash.store.teams import Teams, concerns_teams
 
 MAX_INTERNAL_NOTES = 200
 """For each outage."""
@@ -55,12 +56,12 @@ async def find_public_by_id(connection: Connection, note_id: int) -> tuple[Publi
 
 
 async def find_latest_public(
-    connection: Connection, clusters: Collection[str] | None, before: int | None, limit: int
+    connection: Connection, clusters: Collection[str] | None, before: int | None, limit: int, teams: Teams
 ) -> list[tuple[PublicNote, Incident]]:
     """Return notes that aren't retracted, on alerts of these clusters (None: all), newest first. `before` is an id."""
-    query = select(public_notes).where(public_notes.c.text != "")
+    query = select(public_notes).join(incidents).where(public_notes.c.text != "", concerns_teams(incidents, teams))
     if clusters is not None:
-        query = query.join(incidents).where(incidents.c.cluster.in_(clusters))
+        query = query.where(incidents.c.cluster.in_(clusters))
     if before is not None:
         query = query.where(public_notes.c.id < before)
     return await _add_alerts(connection, await fetch(connection, query.order_by(public_notes.c.id.desc()).limit(limit)))

@@ -161,13 +161,13 @@ class Failures:
         if card.condition.is_lost_unplanned and card.condition.has_wrong_settings:
             return card.word, find_connection_step(card.cluster, card.condition.ensemble)
 
-        alerts = self._cards.alerts.get(card.cluster.name)
+        alerts = self._cards.get_alerts(card)
         is_only_alert = card.condition.is_serving and card.condition.needs_attention and not alerts.is_silenced
         if not is_only_alert or not self._cards.sees_all_paths(viewer, card.cluster.name):
             return failure
 
         acknowledged_by = alerts.acknowledged.acknowledged_by if alerts.acknowledged else None
-        status = self._cards.build_status_view(card, alerts, sees_all_paths=True)
+        status = self._cards.build_status_view(card, alerts, viewer)
         application_problems = tuple((problem.title, problem.text) for problem in status.application_problems)
         alert = (status.alert.rule, describe_observation(status.alert)) if status.alert else None
         state = (card.section, status.word, status.symbol, card.condition.maintenance)

@@ -20,13 +20,13 @@ class SpokenSummary:
     """Sums up clusters. One that is only disconnected counts as before, until it's back or lost."""
 
     def __init__(self) -> None:
-        self._trouble_before_disconnect: dict[str, str] = {}
+        self._card_before_disconnect: dict[str, Card] = {}
 
     def note_change(self, previous: Card, card: Card) -> None:
         if card.condition.problem is Problem.DISCONNECTED:
-            self._trouble_before_disconnect[card.cluster.name] = self._name_trouble(previous)
+            self._card_before_disconnect[card.cluster.name] = previous
         else:
-            self._trouble_before_disconnect.pop(card.cluster.name, None)
+            self._card_before_disconnect.pop(card.cluster.name, None)
 
     def describe(self, cards: Sequence[Card]) -> str:
         """Return "a and b: unavailable. c: attention needed."; empty if it's too early for an all-clear."""
@@ -42,9 +42,15 @@ class SpokenSummary:
         return "" if any(card.condition.problem in _UNDECIDED for card in cards) else "No cluster needs attention."
 
     def _name_trouble(self, card: Card) -> str:
+        if card.condition.problem is Problem.DISCONNECTED:
+            before = self._card_before_disconnect.get(card.cluster.name)
+            if before is not None and card.team is not None:
+                before = before.by_team.get(card.team)
+            if before is None or before.condition.problem is Problem.DISCONNECTED:
+                return ""
+            card = before
+
         condition = card.condition
-        if condition.problem is Problem.DISCONNECTED:
-            return self._trouble_before_disconnect.get(card.cluster.name, "")
         if condition.is_lost_unplanned or condition.impact in (Impact.UNAVAILABLE, Impact.NO_WRITES):
             return "unavailable"
         if condition.impact is not Impact.NONE or condition.problem is Problem.NOT_MONITORED:

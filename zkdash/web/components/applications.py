@@ -7,13 +7,19 @@ from dataclasses import replace
 
 from markupsafe import Markup
 
+from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import (
     Application,
     ApplicationStatus,
     ClusterApplications,
     describe_znode,
+    sort_worst_first,
 )
+from zkdash.apps.coverage import Coverage
+from zkdash.apps.model import Problem
 from zkdash.apps.rules import to_incident_subject
+from zkdash.apps.standing import Standing
+from zkdash.common.team_paths import concerns
 from zkdash.common.words import count
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -23,22 +29,24 @@ from zkdash.zookeeper import paths
 
 def visible_applications(applications: ClusterApplications, cluster: ClusterReader) -> ClusterApplications:
     """Return a cluster's applications, without those or their parts whose znodes the user can't see."""
+    if cluster.may_see_all():
+        return applications
     statuses = [_keep_visible_parts(status, cluster) for status in applications.statuses]
     return replace(
         applications,
-        statuses=tuple(status for status in statuses if status is not None),
+        statuses=sort_worst_first([status for status in statuses if status is not None]),
         denied_paths=tuple(filter(cluster.may_see_all, applications.denied_paths)),
     )
 
 
 def _keep_visible_parts(status: ApplicationStatus, cluster: ClusterReader) -> ApplicationStatus | None:
     """Return the parts of an application that the user can see; None if there are none."""
-    if cluster.may_see_all(status.application.root):
+    if all(map(cluster.may_see_all, status.application.paths_of_page)):
         return status
 
     model = None if status.model is None else status.model.within(cluster.may_see_all)
     if model is None:
-        return None
+        return None if cluster.may_see("/") else _keep_own_problems(status, cluster)
     unclear = tuple(znode for znode in status.unclear if cluster.may_see_all(znode.path))
     coverage = replace(status.coverage, gaps=frozenset(filter(cluster.may_see_all, status.coverage.gaps)), carried=())
     visible = replace(status, model=model, unclear=unclear, coverage=coverage, changed_at=0)
@@ -50,17 +58,49 @@ def _keep_visible_parts(status: ApplicationStatus, cluster: ClusterReader) -> Ap
     found_ids = {problem.id for problem in status.found_problems}
     problems = [problem for problem in visible.found_problems if problem.id in counting_ids]
     for problem in status.problems:
-        if problem.id not in found_ids and problem.path and cluster.may_see_all(problem.path):
+        if problem.id not in found_ids and problem.path and _may_read(problem, status.application, cluster):
             problems.append(problem)
     return replace(visible, standing=replace(status.standing, problems=tuple(problems), forgotten=()))
 
 
+def _keep_own_problems(status: ApplicationStatus, cluster: ClusterReader) -> ApplicationStatus | None:
+    """Return what a team gets without a model: the status if it has the home, and else the problems in its paths."""
+    application = status.application
+    if not application.type.together and cluster.may_see_all(application.home):
+        excerpt = status.summary if status.is_checked else ""
+        return replace(status, model=None, excerpt=excerpt, unclear=(), coverage=Coverage())
+
+    problems = tuple(problem for problem in status.problems if _may_read(problem, application, cluster))
+    if not problems:
+        return None
+    return ApplicationStatus(
+        application,
+        status.at,
+        outdated=status.outdated,
+        standing=Standing(problems=problems),
+        excerpt=count(len(problems), "problem"),
+    )
+
+
+def _may_read(problem: Problem, application: Application, cluster: ClusterReader) -> bool:
+    return all(map(cluster.may_see_all, application.locate(problem.paths)))
+
+
 def find_application(
-    applications: ClusterApplications, cluster: ClusterReader, subject: str
+    applications: ClusterApplications, cluster: ClusterReader, alert: Incident
 ) -> ApplicationStatus | None:
-    """Return the application that an incident is about, if the user can see it."""
-    statuses = visible_applications(applications, cluster).statuses
-    return next((status for status in statuses if to_incident_subject(status.application) == subject), None)
+    """Return the application that an alert is about, if the user can see it. Its subject may lack the path."""
+    type_name, _, root = alert.subject.partition(" ")
+    for status in visible_applications(applications, cluster).statuses:
+        application = status.application
+        if root.startswith("/"):
+            is_meant = to_incident_subject(application) == alert.subject
+        else:
+            is_there = application.type.together or concerns(alert.paths, (application.home,))
+            is_meant = application.type.name == type_name and is_there
+        if is_meant:
+            return status
+    return None
 
 
 def summarize_problems(status: ApplicationStatus) -> str:

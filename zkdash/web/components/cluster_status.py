@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.apps.application import keep_team_problems
 from zkdash.apps.rules import name_application
 from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition
 from zkdash.status.wording import APPLICATION_PROBLEM, name_problem
-from zkdash.web.components.applications import build_application_url, summarize_problems
+from zkdash.web.components.applications import build_application_url, summarize_problems, visible_applications
 from zkdash.web.components.notified import AlertSummary
+from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import choose_cluster_symbol
 
 
@@ -43,31 +43,38 @@ class StatusView:
         return is_about_application and bool(self.application_problems)
 
 
-def build_status_view(
-    cluster: str,
-    condition: ClusterCondition,
-    alerts: AlertSummary,
-    applications: Sequence[ApplicationStatus],
-    *,
-    may_name_applications: bool,
-) -> StatusView:
+def build_status_view(visible: Visible, cluster: str, condition: ClusterCondition, alerts: AlertSummary) -> StatusView:
     """Add the details to a condition. The alerts must be redacted for the reader."""
-    problems = tuple(
-        ApplicationProblem(
-            summarize_problems(status),
-            name_application(status.application, applications),
-            build_application_url(cluster, status.application),
-        )
-        for status in keep_with_problems(applications)
-    )
-    if problems and not may_name_applications:
-        problems = (ApplicationProblem(APPLICATION_PROBLEM),)
     return StatusView(
         symbol=choose_cluster_symbol(condition),
         word=name_problem(condition),
-        application_problems=problems,
+        application_problems=list_application_problems(visible, cluster),
         alert=next((alert for alert in alerts.incidents if alert.id == condition.alert_id), None),
     )
+
+
+def list_application_problems(visible: Visible, cluster: str) -> tuple[ApplicationProblem, ...]:
+    """Return a line for each application whose problems count for this reader."""
+    applications = visible.unfiltered.apps.latest(cluster)
+    team = visible.clusters.team_paths(cluster)
+    failing = keep_team_problems(applications.statuses, team)
+    reader = visible.clusters.get(cluster) if failing else None
+    if reader is None:
+        return ()
+
+    shown = {status.application.key: status for status in visible_applications(applications, reader).statuses}
+    problems = []
+    for application in (status.application for status in failing):
+        status = shown.get(application.key)
+        if status is not None and status.problems:
+            name = name_application(application, shown.values())
+            href = build_application_url(cluster, application)
+            problems.append(ApplicationProblem(summarize_problems(status), name, href))
+        elif team is not None:
+            problems.append(ApplicationProblem(f"{application.type.title} has a problem."))
+        else:
+            problems.append(ApplicationProblem(APPLICATION_PROBLEM))
+    return tuple(dict.fromkeys(problems))
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ class MenuMaintenance:
 
 def find_menu_maintenance(visible: Visible, cluster: str) -> list[MenuMaintenance]:
     """Return the maintenance of a visible cluster that is going on, and the next other one."""
-    alerts = visible.unfiltered.alerts.current.get(cluster)
+    alerts = visible.alerts.current(cluster)
     silence_by_id = {each.id: each for each in (*alerts.maintenance_silences, *alerts.scheduled_maintenance)}
     now = now_ms()
     current = list_current_maintenance(alerts.maintenance_silences, now)[:1]
@@ -47,7 +47,7 @@ def find_menu_maintenance(visible: Visible, cluster: str) -> list[MenuMaintenanc
 
 def find_menu_silences(visible: Visible, cluster: str) -> list[Silence]:
     """Return the active silences of a visible cluster that can be ended, other than maintenance."""
-    alerts = visible.unfiltered.alerts.current.get(cluster)
+    alerts = visible.alerts.current(cluster)
     active = filter(None, (alerts.silence, *alerts.partial_silences))
     endable = (each for each in active if not each.is_maintenance and each.source is not SilenceSource.CONFIG)
     return list(islice(filter(None, map(visible.alerts.to_visible_silence, endable)), _MAX_SILENCES))

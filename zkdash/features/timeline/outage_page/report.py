@@ -9,7 +9,7 @@ from aiohttp import web
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.application import application_types
+from zkdash.apps.application import Application, ClusterApplications, application_types
 from zkdash.apps.rules import list_running_since, to_incident_subject
 from zkdash.common.events import EventKind, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
@@ -40,7 +40,7 @@ from zkdash.web.components.alert_history import (
     read_notification_history,
     sort_by_time,
 )
-from zkdash.web.components.applications import build_application_url
+from zkdash.web.components.applications import build_application_url, find_application, visible_applications
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
@@ -211,9 +211,11 @@ def _list_applications(
     failed_subjects = sorted({alert.subject for alert in alerts if alert.rule == outage.rule})
     url_by_title: dict[str, str] = {}
     for record in records:
-        if not visible.permissions.sees_whole(record.cluster):
-            continue
         present = visible.unfiltered.apps.latest(record.cluster)
+        if not visible.permissions.sees_whole(record.cluster):
+            own = _list_own_applications(visible, record, present, alerts if is_about_application else None)
+            url_by_title |= {each.type.title: build_application_url(record.cluster, each) for each in own}
+            continue
         present_by_subject = {to_incident_subject(each.application): each.application for each in present.statuses}
         recorded = (
             list_running_since(present, record.started_at) if record.applications is None else record.applications
@@ -225,6 +227,19 @@ def _list_applications(
                     app_type.title, build_application_url(record.cluster, application) if application else ""
                 )
     return url_by_title
+
+
+def _list_own_applications(
+    visible: Visible, record: Outage, present: ClusterApplications, alerts: Sequence[Incident] | None
+) -> list[Application]:
+    """Return what a reader of some paths sees of the applications of these alerts, or else of all that were running."""
+    cluster = visible.clusters.get(record.cluster)
+    if cluster is None:
+        return []
+    if alerts is not None:
+        return [status.application for alert in alerts if (status := find_application(present, cluster, alert))]
+    applications = (status.application for status in visible_applications(present, cluster).statuses)
+    return [each for each in applications if to_incident_subject(each) in (record.applications or "").splitlines()]
 
 
 def _list_versions(recording: Recording) -> list[str]:

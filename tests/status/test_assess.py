@@ -257,7 +257,7 @@ def test_since_is_when_the_problem_began(steps: list[Signals], since: int) -> No
         (given(SUSPENDED, alerts=[alert("lost")]), True),
         (given(CONNECTED, alerts=[alert("lost")]), False),
         (given(STARTING, alerts=[alert("slow")]), False),
-        (given(SUSPENDED)._replace(alerts=ClusterAlerts((), is_about_to_worsen=True)), True),
+        (given(SUSPENDED)._replace(alerts=ClusterAlerts((), worsening_paths=frozenset({""}))), True),
     ],
     ids=["lost", "disconnected", "warning", "critical alert", "recovered", "connecting", "about to worsen"],
 )

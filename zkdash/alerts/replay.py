@@ -22,13 +22,14 @@ from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store import silences as silence_rows
+from zkdash.store.teams import Teams
 from zkdash.timeline.events import Event, event_from_row
 
 _PAGE_SIZE = 1000
 
 
 async def read_events_since(
-    store: Store, since: int, max_events: int, clusters: Collection[str] | None = None
+    store: Store, since: int, max_events: int, clusters: Collection[str] | None = None, teams: Teams | None = None
 ) -> tuple[list[Event], bool]:
     """Return the events of some clusters (None: all) since a time (UTC ms), oldest first.
 
@@ -38,7 +39,9 @@ async def read_events_since(
     before_id: int | None = None
     while len(newest_first) <= max_events:  # one more shows that there are more
         limit = min(_PAGE_SIZE, max_events + 1 - len(newest_first))
-        page = await store.read(event_rows.find, clusters=clusters, since=since, before=before_id, limit=limit)
+        page = await store.read(
+            event_rows.find, clusters=clusters, teams=teams, since=since, before=before_id, limit=limit
+        )
         newest_first += [event_from_row(row) async for row in in_slices(page)]
         if len(page) < _PAGE_SIZE:
             break

@@ -29,6 +29,7 @@ from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.common.team_paths import to_stored_paths
 from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig
 from zkdash.features.alerts import history
 from zkdash.features.alerts.history_counts import Ranking, read_counts
@@ -198,16 +199,16 @@ async def test_removed_neighbour_only_counts_the_alerts_of_its_time(site):
 
 
 @ONE_ENGINE
-async def test_team_view_counts_only_its_own_znodes_under_the_name_of_their_rule(site):
+async def test_team_view_counts_only_its_own_znodes(site):
     rule = ZnodeRuleConfig("job", path="/jobs/*", clusters=("a",), condition=ZnodeCondition("missing"))
     site.platform.config = replace(site.platform.config, znode_rules=(rule,))
-    for subject in ("job /jobs/ours", "job /jobs/theirs"):
-        await add_past(site, "a", "znode", 1, subject=subject)
+    for path in ("/jobs/ours", "/jobs/theirs"):
+        await add_past(site, "a", "znode", 1, subject=f"job {path}", paths=to_stored_paths([path]))
     team = restrict_to_team_view(OPERATOR_OF_ALL, 1, ["a"], ["/jobs/ours"])
 
     counted = await Visible(site.platform, team).alerts.count_alike(0, None, split_at=0)
 
-    assert {name_rule(each.model): each.number for each in counted} == {"znode:job": 1, "znode": 1}
+    assert {name_rule(each.model): each.number for each in counted} == {"znode:job": 1}
 
 
 @ONE_ENGINE

@@ -82,7 +82,7 @@ class ApplicationDesk:
         self.rules = ApplicationRules(bus, clusters, self.apps, engine)
         self.rules.background = tuple
         engine.load(
-            FiringRule("prod", one.rule, one.subject, one.severity, one.at, one.reason_phrases)
+            FiringRule("prod", one.rule, one.subject, one.severity, one.at, one.reason_phrases, one.paths)
             for one in self._list_firing()
         )
 

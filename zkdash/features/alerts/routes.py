@@ -210,7 +210,7 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
     now = now_ms()
     since = now - form.span_ms
     events, is_truncated = await read_events_since(
-        dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible()
+        dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible(), visible.clusters.teams
     )
     silences = await visible.alerts.find_silences_since(since)
 

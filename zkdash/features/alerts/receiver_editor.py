@@ -19,7 +19,7 @@ from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.rendering import render
-from zkdash.web.core.saving import require_may_save, save, try_out
+from zkdash.web.core.saving import SAVE_ACTIONS, require_may_save, save, try_out
 from zkdash.web.core.urls import url_for, url_for_route
 from zkdash.web.core.visibility import get_permissions_key, visible_to
 
@@ -49,7 +49,7 @@ async def submit_form(request: web.Request) -> web.Response:
     form = await _recognise_url(request, ReceiverForm(config, typed, request.match_info.get("route", "")))
 
     try:
-        return await _act(request, form, typed["action"] or "save")
+        return await _act(request, form, typed["action"])
     except Refused as refusal:
         form = replace(form, problems=refusal.problems, has_only_warnings=refusal.is_warning)
         return await _render(request, form, status=400)
@@ -68,8 +68,8 @@ async def _act(request: web.Request, form: ReceiverForm, action: str) -> web.Res
             route = await _try_route(request, form.to_edit())
             # It counts even if the browser leaves, as it does after a quick click on Save receiver.
             return await _render(request, form, test=await asyncio.shield(_send_test(request, form, route)))
-        case "save" | "save-anyway":
-            await save(request, form.to_edit(despite_warnings=action == "save-anyway"))
+        case _ if action in SAVE_ACTIONS:
+            await save(request, form.to_edit(), action=action)
             await request.app[ZKDASH].alerts.wait_for_routes()
             await _record_earlier_test(request, form)
             return forms.redirect(url_for("/alerts/receivers"), "receiver-saved")

@@ -123,11 +123,9 @@ class ReceiverForm:
         is_in_use = self.old_section not in self.config.saved.problems
         return is_in_use and [route.name for route in self.config.alerts] == [self.old_name]
 
-    def to_edit(self, *, despite_warnings: bool = False) -> Edit:
+    def to_edit(self) -> Edit:
         """Raises Refused."""
-        return Edit(
-            ALERT_PREFIX + self.name, self._to_settings(), self.old_section, self.typed["stamp"], despite_warnings
-        )
+        return Edit(ALERT_PREFIX + self.name, self._to_settings(), self.old_section, self.typed["stamp"])
 
     def to_removal(self) -> Edit:
         return Edit(self.old_section, None, self.old_section, self.typed["stamp"])

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from aiohttp import web
 
-from zkdash.common.words import capitalise
 from zkdash.config import Config
 from zkdash.config.rules import RuleConfig, RuleOption, default_rule_settings, rule_options
-from zkdash.config.saving import Refused, try_edit
+from zkdash.config.saving import Refused
 from zkdash.features.alerts.rule_form import RuleForm
 from zkdash.features.alerts.rule_limits import Limits, describe_limits, is_per_second
 from zkdash.features.alerts.rule_list import RuleList, RuleRow
@@ -22,8 +20,7 @@ from zkdash.rules.metric import MetricAbove
 from zkdash.rules.rule import IncidentType
 from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core import ZKDASH, forms
-from zkdash.web.core.rendering import is_partial, render
-from zkdash.web.core.saving import may_change_rules, require_may_change_rules, save
+from zkdash.web.core.saving import SAVE_ACTIONS, may_change_rules, require_may_change_rules, save, to_sentence, try_out
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 
@@ -77,7 +74,7 @@ async def show_form(request: web.Request) -> web.Response:
     if not may_change_rules(request):
         raise web.HTTPSeeOther(url_for("/alerts/rules"))
     form = RuleForm.for_saved(request.app[ZKDASH].config, _require_rule(request))
-    return await _render(request, await _try_out(request, form))
+    return await render_rules(request, await _try_out(request, form))
 
 
 async def submit_form(request: web.Request) -> web.Response:
@@ -85,30 +82,25 @@ async def submit_form(request: web.Request) -> web.Response:
     rule, config = _require_rule(request), request.app[ZKDASH].config
     fields = RuleForm.list_fields(config, rule)
     typed = await forms.read_form(request, fields, len(fields))
-    action = typed["action"] or "save"
-    form = RuleForm.from_fields(config, rule, typed).after(action)
+    form = RuleForm.from_fields(config, rule, typed).after(typed["action"])
     editor = await _try_out(request, form)
-    if action not in ("save", "save-anyway"):
-        return await _render(request, editor)
+    if typed["action"] not in SAVE_ACTIONS:
+        return await render_rules(request, editor)
 
     if form.stamp != form.current_stamp:
         editor = replace(editor, form=replace(form, stamp=form.current_stamp), problems={"": _CHANGED_MEANWHILE})
     if editor.problems:
-        return await _render(request, editor, status=400)
-    if editor.ended_alerts and action == "save":
-        return await _render(request, replace(editor, is_asking=True))
+        return await render_rules(request, editor, status=400)
+    if editor.ended_alerts and typed["action"] != "save-anyway":
+        return await render_rules(request, replace(editor, is_asking=True))
 
     try:
         if edits := form.to_edits():
             await save(request, *edits)
     except Refused as refusal:
-        problem = _CHANGED_MEANWHILE if "name" in refusal.problems else _to_sentence(refusal)
-        return await _render(request, replace(editor, problems={"": problem}), status=400)
+        problem = _CHANGED_MEANWHILE if "name" in refusal.problems else to_sentence(*refusal.problems.values())
+        return await render_rules(request, replace(editor, problems={"": problem}), status=400)
     return forms.redirect(url_for(f"/alerts/rules#line-{rule.name}"), "rule-saved")
-
-
-def _to_sentence(refusal: Refused) -> str:
-    return f"{capitalise('; '.join(refusal.problems.values())).removesuffix('.')}."
 
 
 async def _try_out(request: web.Request, form: RuleForm) -> RuleEditor:
@@ -116,9 +108,9 @@ async def _try_out(request: web.Request, form: RuleForm) -> RuleEditor:
     config, problems = form.config, form.find_problems()
     try:
         if not problems and (edits := form.to_edits()):
-            config = (await asyncio.to_thread(try_edit, config, *edits)).config
+            config = (await try_out(request, *edits)).config
     except Refused as refusal:
-        problems = {"": _to_sentence(refusal)}
+        problems = {"": to_sentence(*refusal.problems.values())}
 
     visible, rule = visible_to(request), incident_types()[form.rule.name]
     row = await RuleList(visible, config).build_row(rule)
@@ -148,9 +140,3 @@ def _find_needed_source(rule: IncidentType) -> str:
 def _list_settings_of_alerts(request: web.Request, config: Config, rule: str) -> list[RuleConfig | None]:
     alerts = [alert for alert in list_open_alerts(visible_to(request)) if alert.rule == rule]
     return [config.rules.for_cluster(alert.cluster)[rule] for alert in alerts]
-
-
-async def _render(request: web.Request, editor: RuleEditor, status: int = 200) -> web.Response:
-    if is_partial(request):
-        return render(request, editor.template, editor=editor)
-    return await render_rules(request, status=status, editor=editor)

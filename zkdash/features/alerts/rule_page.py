@@ -26,7 +26,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.unheard import build_unheard_notice
 from zkdash.web.core.elements import render_again
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import render
+from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.saving import may_change_rules
 from zkdash.web.core.visibility import Visible, visible_to
 
@@ -52,9 +52,11 @@ async def list_rules(request: web.Request) -> web.Response:
 
 
 async def render_rules(
-    request: web.Request, *, status: int = 200, wanted: str = "", wanted_state: str = "", editor: Any = None
+    request: web.Request, editor: Any = None, *, status: int = 200, wanted: str = "", wanted_state: str = ""
 ) -> web.Response:
-    """An `editor` has the `row_id` of the rule in which it stands, and its `template`."""
+    """An `editor` has the `row_id` of the rule in which it stands, and its `template`, which is all that htmx gets."""
+    if editor and is_partial(request):
+        return render(request, editor.template, editor=editor)
     visible = visible_to(request)
     config = visible.unfiltered.config
     clusters = visible.clusters.names()

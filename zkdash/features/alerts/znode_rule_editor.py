@@ -10,21 +10,18 @@ from typing import ClassVar
 from aiohttp import web
 
 from zkdash.apps.rule_preview import RulePreview, evaluate_now, suggest_rule_name
-from zkdash.common.words import capitalise
 from zkdash.config import Config
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZNODE_RULE, ZNODE_RULE_PREFIX, ZnodeRuleConfig
 from zkdash.config.saved import RULE_PREFIXES
-from zkdash.config.saving import Edit, Refused, stamp_of, try_edit
+from zkdash.config.saving import Edit, Refused, stamp_of
 from zkdash.features.alerts.cluster_picker import PICKER_FIELDS, Picker, apply_choice, build_picker
 from zkdash.features.alerts.rule_limits import format_seconds
 from zkdash.features.alerts.rule_list import RuleList, RuleRow
 from zkdash.features.alerts.rule_page import render_rules
 from zkdash.web.components.open_alerts import list_open_alerts
-from zkdash.web.core import ZKDASH, forms
+from zkdash.web.core import ZKDASH, forms, saving
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import is_partial, render
-from zkdash.web.core.saving import may_change_rules, require_may_change_rules, require_may_save, save
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
@@ -69,7 +66,7 @@ class ZnodeRuleEditor:
 
 async def show_form(request: web.Request) -> web.Response:
     """GET /alerts/znode-rule?name=, or for a new rule ?cluster=&path=. Those who may not save get the list."""
-    if not may_change_rules(request):
+    if not saving.may_change_rules(request):
         raise web.HTTPSeeOther(url_for("/alerts/rules"))
     config, query = request.app[ZKDASH].config, Query(request, ("name", "cluster", "path"))
     typed = dict.fromkeys(_FIELDS, "")
@@ -81,7 +78,7 @@ async def show_form(request: web.Request) -> web.Response:
         typed |= {"name": _suggest_free_name(config, typed["path"]), "kind": "missing", "for": "1 min"}
         typed |= {"severity": "critical"}
     editor = await _try_out(request, typed)
-    return await _render(request, replace(editor, problems={}))
+    return await render_rules(request, replace(editor, problems={}))
 
 
 def _read_saved(config: Config, name: str) -> dict[str, str]:
@@ -114,17 +111,16 @@ def _suggest_free_name(config: Config, path: str) -> str:
 
 async def submit_form(request: web.Request) -> web.Response:
     """POST (see _FIELDS). `action` is save or save-anyway; any other tests the rule."""
-    require_may_change_rules(request)
+    saving.require_may_change_rules(request)
     max_fields = forms.MAX_FIELDS + len(request.app[ZKDASH].config.clusters)
     typed = apply_choice(await forms.read_form(request, _FIELDS, max_fields, unstripped=("path",)))
-    action = typed["action"] or "save"
-    if action not in ("save", "save-anyway"):
-        return await _render(request, await _try_out(request, typed))
+    if typed["action"] not in saving.SAVE_ACTIONS:
+        return await render_rules(request, await _try_out(request, typed))
 
     try:
-        await save(request, replace(_to_edit(typed), despite_warnings=action == "save-anyway"))
+        await saving.save(request, _to_edit(typed), action=typed["action"])
     except Refused as refusal:
-        return await _render(request, _build_editor(request, typed, refusal), status=400)
+        return await render_rules(request, _build_editor(request, typed, refusal), status=400)
     return forms.redirect(url_for(f"/alerts/rules#line-{ZNODE_RULE}-{typed['name']}"), "rule-saved")
 
 
@@ -150,7 +146,7 @@ def _build_editor(request: web.Request, typed: Mapping[str, str], refusal: Refus
     problems = dict(refusal.problems) if refusal else {}
     if refusal and not refusal.is_warning and "when" in problems and typed["kind"] in _CONDITIONS:
         problems["when"] = _VALUE_ADVICE.get(typed["kind"], "enter a whole number, without separators")
-    problems = {name: f"{capitalise(text).removesuffix('.')}." for name, text in problems.items()}
+    problems = {name: saving.to_sentence(text) for name, text in problems.items()}
     is_listed = any(rule.name == typed["saved"] for rule in request.app[ZKDASH].config.znode_rules)
     firing = [
         each.subject.partition(" ")[0] for each in list_open_alerts(visible_to(request)) if each.rule == ZNODE_RULE
@@ -167,7 +163,7 @@ def _build_editor(request: web.Request, typed: Mapping[str, str], refusal: Refus
 
 async def _try_out(request: web.Request, typed: Mapping[str, str]) -> ZnodeRuleEditor:
     try:
-        trial = await asyncio.to_thread(try_edit, request.app[ZKDASH].config, _to_edit(typed))
+        trial = await saving.try_out(request, _to_edit(typed))
     except Refused as refusal:
         return _build_editor(request, typed, refusal)
     rule = next(rule for rule in trial.config.znode_rules if rule.name == typed["name"])
@@ -185,20 +181,14 @@ async def _test(request: web.Request, rule: ZnodeRuleConfig, name: str) -> RuleP
         return None
 
 
-async def _render(request: web.Request, editor: ZnodeRuleEditor, status: int = 200) -> web.Response:
-    if is_partial(request):
-        return render(request, editor.template, editor=editor)
-    return await render_rules(request, status=status, editor=editor)
-
-
 async def remove_section(request: web.Request) -> web.Response:
     """POST /alerts/saved-rules/remove (section, stamp): a znode rule, or saved limits that aren't in use."""
-    require_may_save(request)
+    saving.require_may_save(request)
     typed = await forms.read_form(request, ("section", "stamp"))
     if not typed["section"].startswith(RULE_PREFIXES):
         raise forms.InvalidFields({"section": "Choose a rule on the page Rules."})
     try:
-        await save(request, Edit(typed["section"], None, stamp=typed["stamp"], despite_warnings=True))
+        await saving.save(request, Edit(typed["section"], None, stamp=typed["stamp"], despite_warnings=True))
     except Refused as refusal:
-        raise web.HTTPConflict(text=f"{capitalise('; '.join(refusal.problems.values()))}.") from None
+        raise web.HTTPConflict(text=saving.to_sentence(*refusal.problems.values())) from None
     return forms.redirect(url_for("/alerts/rules"), "rule-removed")

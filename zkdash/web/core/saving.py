@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 from aiohttp import web
 
+from zkdash.common.words import capitalise
 from zkdash.config import Config
 from zkdash.config.rules import RULES_SECTION
 from zkdash.config.saving import Edit, Trial, save_edit, try_edit
@@ -13,6 +15,8 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.visibility import get_permissions_key
+
+SAVE_ACTIONS = ("", "save", "save-anyway")
 
 
 def require_may_save(request: web.Request) -> None:
@@ -32,20 +36,22 @@ def require_may_change_rules(request: web.Request) -> None:
         raise web.HTTPForbidden(text=reason)
 
 
-async def try_out(request: web.Request, edit: Edit) -> Trial:
-    """Return what an edit would result in. Raises Refused.
+async def try_out(request: web.Request, *edits: Edit) -> Trial:
+    """Return what edits would result in. Raises Refused.
 
     Whoever may test a connection may try a new section. Only those who may save get one with its stored secrets.
     """
     dashboard = request.app[ZKDASH]
-    if edit.old_section or not dashboard.access.may_add_clusters(require_person(request)):
+    if any(edit.old_section for edit in edits) or not dashboard.access.may_add_clusters(require_person(request)):
         require_may_save(request)
-    return await asyncio.to_thread(try_edit, dashboard.config, edit)
+    return await asyncio.to_thread(try_edit, dashboard.config, *edits)
 
 
-async def save(request: web.Request, *edits: Edit) -> None:
-    """Save, apply and audit edits, all or none. Raises Refused."""
+async def save(request: web.Request, *edits: Edit, action: str = "save") -> None:
+    """Save, apply and audit edits, all or none. `action` is the button that was pressed. Raises Refused."""
     require_may_save(request)
+    if action == "save-anyway":
+        edits = tuple(replace(edit, despite_warnings=True) for edit in edits)
     change_config = request.app[ZKDASH].change_config
     if change_config is None:
         raise web.HTTPServiceUnavailable(text="zkdash is still starting. Try again in a moment.")
@@ -57,6 +63,10 @@ async def save(request: web.Request, *edits: Edit) -> None:
         return config
 
     await asyncio.shield(change_config(write_and_audit))  # a browser that goes away must not leave it half done
+
+
+def to_sentence(*problems: str) -> str:
+    return f"{capitalise('; '.join(problems)).removesuffix('.')}."
 
 
 async def _audit(request: web.Request, edit: Edit, before: Config, after: Config) -> None:

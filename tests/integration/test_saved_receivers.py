@@ -108,6 +108,19 @@ def test_health_is_that_of_the_last_test_in_the_form_and_follows_a_rename(zkdash
     assert (len(old.hits), len(new.hits)) == (1, 1)
 
 
+def test_receiver_of_a_team_is_saved_without_changing_that_of_the_owner(zkdash, old, new):
+    dash = zkdash(config=SAVING).start()
+    submit(dash, NEW, "save", url=old.url, name="hook")
+    (file,) = dash.folder.glob("*.saved.ini")
+    before = file.read_text()
+
+    assert submit(dash, NEW, "save", url=new.url, name="team", scope="team", paths="/kafka/\r\n/a").status == 303
+    assert file.read_text() == f"{before}\n[alert:team]\nurl = {new.url}\npaths = /kafka, /a\n"
+
+    assert submit(dash, EDIT, "save", stamp=read_stamp(dash), scope="cluster", leave_to_teams="yes").status == 303
+    assert "Whole cluster, except what teams get" in dash.get("/alerts/receivers").text
+
+
 def test_new_url_gets_neither_the_stored_secret_nor_the_old_url(zkdash, old, new):
     dash = zkdash(f"gone=127.0.0.1:{free_port()}", config=f"{SAVING}[zookeeper]\nsession_timeout = 1s\n").start()
     old.answer(503)

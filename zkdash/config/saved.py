@@ -37,7 +37,7 @@ SAVED_SUFFIX = ".saved.ini"
 FORMAT = 1
 KEYS_BY_KIND = {
     "zookeeper": ("label", "servers", "path", "tls", "auth", "sasl", "tags", "former_name", "record", "admin"),
-    "alert": ("url", "secret", "on", "clusters"),
+    "alert": ("url", "secret", "on", "clusters", "paths", "leave_to_teams"),
     "rule": ("path", "when", "clusters", "severity", "for"),
     "rules": ("clusters",),  # and one rule
     "alerts": ("heartbeat_url",),
@@ -288,7 +288,8 @@ def _is_one_cluster_or_all(text: str) -> bool:
 
 
 def _find_forbidden_value(key: str, value: str) -> str:
-    if any(unicodedata.category(character) in _CONTROL_CATEGORIES for character in value):
+    one_line = value.replace("\n", " ") if key == "paths" else value  # people write them as in a grant
+    if any(unicodedata.category(character) in _CONTROL_CATEGORIES for character in one_line):
         return "write it on one line, without control characters"
     if key in ("url", "heartbeat_url"):
         return find_url_problem(_clean(value, Form.EXACT))

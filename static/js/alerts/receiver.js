@@ -1,14 +1,17 @@
-// The form of a receiver: recognises its URL, sends a test and copies its lines without leaving the page.
+// The form of a receiver: recognises its URL, says what its scope covers, sends a test and copies its lines without leaving the page.
 import { copyText } from "../copy.js";
 import { announce } from "../lib/dom.js";
 import { request } from "../lib/request.js";
 import { holdButtonUntil } from "../send-once.js";
 
 const TYPING_PAUSE_MS = 400;
+const SCOPE_FIELDS = ["scope", "paths", "leave_to_teams", "send", "choose", "clusters", "pattern", "name"];
 
 const find = (id) => document.getElementById(id);
 let checkTimer = 0;
 let checking = new AbortController();
+let adviceTimer = 0;
+let advising = new AbortController();
 let testing = new AbortController();
 
 /** Return the page that pressing a button would lead to. Throws if that isn't the form, or if it's no longer wanted. */
@@ -32,6 +35,7 @@ function showFailure(error) {
 
 /** Show the form with its errors, as after a plain submit. */
 function showRefusal(page) {
+  cancelScopeAdvice();
   const suggestion = find("field-name").dataset.suggestion;
   find("receiver-form").replaceWith(page.getElementById("receiver-form"));
   // The page only holds its updates while a field differs from its default.
@@ -39,7 +43,7 @@ function showRefusal(page) {
   Object.assign(url, { defaultValue: "", value: url.value });
   if (suggestion) find("field-name").dataset.suggestion = suggestion;
   const wrong = find("receiver-form").querySelector(".field__wrong:not(.receiver__warning)");
-  (wrong?.closest(".editor__part").querySelector("input") ?? find("receiver-result")).focus();
+  (wrong?.closest(".editor__part").querySelector("input, textarea") ?? find("receiver-result")).focus();
 }
 
 /** A URL that is still being typed isn't called wrong. */
@@ -77,6 +81,38 @@ function onUrlChanged(form, { isComplete }) {
   checking.abort();
   // Without it, only the hints are missing.
   checkTimer = setTimeout(() => checkUrl(form, { isComplete }).catch(() => {}), isComplete ? 0 : TYPING_PAUSE_MS);
+}
+
+/** What is unchanged stays, because it may have the focus, or be under the pointer. */
+function showScopeAdvice(page) {
+  const focusedPath = document.activeElement.name === "add_path" ? document.activeElement.value : "";
+  for (const id of ["paths-advice", "owner-advice", "receiver-overlaps"]) {
+    if (find(id) && page.getElementById(id) && !find(id).isEqualNode(page.getElementById(id))) takeContents(page, id);
+  }
+  find("field-paths").ariaInvalid = null;
+  find("field-paths").setAttribute("aria-describedby", "field-paths-note");
+  if (focusedPath) ([...document.getElementsByName("add_path")].find(({ value }) => value === focusedPath) ?? find("field-paths")).focus();
+}
+
+function cancelScopeAdvice() {
+  clearTimeout(adviceTimer);
+  advising.abort();
+  advising = new AbortController();
+}
+
+function onScopeChanged(form, { isTyping }) {
+  cancelScopeAdvice();
+  const update = () => press(form, "check", advising.signal).then(({ page }) => showScopeAdvice(page));
+  adviceTimer = setTimeout(() => update().catch(() => {}), isTyping ? TYPING_PAUSE_MS : 0);
+}
+
+/** The path is added at once, so that a quick click on Save receiver includes it. */
+function addPath(button) {
+  const field = find("field-paths");
+  field.value = [field.value.trimEnd(), button.value].filter(Boolean).join("\n");
+  field.focus();
+  button.remove();
+  field.dispatchEvent(new Event("input", { bubbles: true }));
 }
 
 async function sendTest(form, action) {
@@ -121,6 +157,7 @@ document.addEventListener("input", ({ target, inputType }) => {
     find("receiver-result").replaceChildren();
   }
   if (target.name === "url") onUrlChanged(target.form, { isComplete: inputType === "insertFromPaste" });
+  if (SCOPE_FIELDS.includes(target.name)) onScopeChanged(target.form, { isTyping: Boolean(inputType) });
 });
 
 document.addEventListener("change", ({ target }) => {
@@ -129,6 +166,10 @@ document.addEventListener("change", ({ target }) => {
 
 document.addEventListener("submit", (event) => {
   const { target: form, submitter } = event;
+  if (form.id === "receiver-form" && submitter?.name === "add_path") {
+    event.preventDefault();
+    return addPath(submitter);
+  }
   if (form.id !== "receiver-form" || !["test", "copy"].includes(submitter?.value)) return;
   event.preventDefault();
   holdButtonUntil(event, (submitter.value === "copy" ? copyLines(form) : sendTest(form, submitter.value)).catch(showFailure));

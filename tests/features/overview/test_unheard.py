@@ -77,6 +77,19 @@ async def read_unheard(site: Site, path: str) -> str:
     return names[1] if names else ""
 
 
+async def test_receiver_of_a_team_does_not_count_as_that_of_its_cluster(site: Site) -> None:
+    team = pager("test", name="team", paths=("/kafka",))
+    change_routes(site, pager("shop", "zqrival"), team)
+    assert "Outages in test would notify only teams" in await site.text("/")
+
+    change_routes(site, pager("shop"), team)
+    assert "Outages in test, zqrival would notify nobody, or only teams" in await site.text("/")
+    assert "only teams" not in await site.text("/clusters/zqrival")
+
+    change_routes(site, pager("*"), team)
+    assert "would notify" not in await site.text("/")
+
+
 async def test_pages_name_the_clusters_that_notify_nobody(site: Site) -> None:
     assert [await read_unheard(site, path) for path in PAGES] == ["test, zqrival"] * 3
     assert [await read_unheard(site, f"/clusters/{name}") for name in ("shop", "test")] == ["", "test"]

@@ -11,7 +11,9 @@ from aiohttp import web
 from zkdash.config.alerts import ALERT_PREFIX, AlertConfig
 from zkdash.config.saving import Edit, Refused
 from zkdash.features.alerts.receiver_form import FIELDS, ReceiverForm, recognise
+from zkdash.features.alerts.receiver_scope import ScopeAdvice, build_scope_advice
 from zkdash.features.alerts.receiver_tests import UNSAVED_TESTS, ReceiverTest, run_test
+from zkdash.features.alerts.receivers import Sources
 from zkdash.features.alerts.routes import require_route
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
@@ -40,13 +42,15 @@ async def show_form(request: web.Request) -> web.Response:
 
 
 async def submit_form(request: web.Request) -> web.Response:
-    """POST (see FIELDS). `action` is the button that was pressed; "check" only recognises the URL."""
+    """POST (see FIELDS). `action` or `add_path` is the button that was pressed; "check" only updates the hints."""
     if "route" in request.match_info and not get_permissions_key(request).may_save:
         require_route(request)  # a hidden one looks like a missing one
     require_may_save(request)
     config = request.app[ZKDASH].config
     typed = await forms.read_form(request, FIELDS, forms.MAX_FIELDS + len(config.clusters))
     form = await _recognise_url(request, ReceiverForm(config, typed, request.match_info.get("route", "")))
+    if typed["add_path"]:
+        return await _render(request, form.with_added_path())
 
     try:
         return await _act(request, form, typed["action"])
@@ -96,6 +100,16 @@ async def _try_route(request: web.Request, edit: Edit) -> AlertConfig:
     return next(route for route in trial.config.alerts if ALERT_PREFIX + route.name == edit.section)
 
 
+async def _advise_on_scope(request: web.Request, form: ReceiverForm) -> ScopeAdvice | None:
+    try:
+        draft = form.to_draft()
+        config = (await try_out(request, draft)).config
+    except Refused:
+        return None
+    route = next(route for route in config.alerts if ALERT_PREFIX + route.name == draft.section)
+    return await build_scope_advice(visible_to(request), config, route, is_for_team=form.is_for_team)
+
+
 async def _send_test(request: web.Request, form: ReceiverForm, route: AlertConfig) -> ReceiverTest:
     by = forms.determine_actor(request, require_person(request), {}, {})
     await write_audit_entry(request, "route-test", f"route {route.name} (unsaved)", by=by)
@@ -138,6 +152,8 @@ async def _render(
         status=status,
         tabs=await read_tabs(visible_to(request)),
         form=form,
+        advice=await _advise_on_scope(request, form),
+        sources=Sources(form.config),
         test=test,
         lines=lines,
     )

@@ -2,27 +2,35 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 
 from zkdash.alerts.notifiers import HIDDEN, shown_url
 from zkdash.alerts.notifiers.robots import find_robot
 from zkdash.alerts.notifiers.service_urls import find_own_format
-from zkdash.config import Config, values
+from zkdash.common.words import describe_excess
+from zkdash.config import Config, grammar, values
+from zkdash.config.access import parse_granted_paths
 from zkdash.config.alerts import ALERT_PREFIX, DEFAULT_TYPE, TRIGGERS, AlertConfig
+from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.saved import Problems, Settings
 from zkdash.config.saved_urls import find_url_problem
-from zkdash.config.saving import Edit, Refused, section_as_text, stamp_of
+from zkdash.config.saving import MAX_VALUE_LENGTH, Edit, Refused, section_as_text, stamp_of
 from zkdash.features.alerts.receiver_types import name_receiver_type
 
-FIELDS = ("action", "stamp", "url", "secret", "remove_secret", "send", "choose", "clusters", "pattern", "name")
+FIELDS = (
+    "action", "stamp", "url", "secret", "remove_secret", "send", "choose", "clusters", "pattern", "name",
+    "scope", "paths", "add_path", "leave_to_teams",
+)  # fmt: skip
 _ON_BY_CHOICE = {"lost": "LOST, RECOVERED", "critical": "", "everything": "*"}
 _DEFAULT_CHOICE = "critical"
 _KEPT_CHOICE = "kept"
 """Stands for an `on` that somebody has written into the saved file."""
 _MASK = "••••••••"
+_STAND_IN_URL = "https://receiver.invalid/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +78,8 @@ class ReceiverForm:
         settings = config.saved.sections[section]
         typed = dict.fromkeys(FIELDS, "") | _format_clusters(settings.get("clusters", ""), config)
         typed |= {"name": name, "stamp": stamp_of(config, section), "send": _find_choice(settings.get("on", ""))}
+        typed |= {"paths": _format_paths(settings.get("paths", ""))}
+        typed |= {"leave_to_teams": "yes" if _is_yes(settings.get("leave_to_teams", "")) else ""}
         return cls(config, typed, name, problems=config.saved.problems.get(section, {}))
 
     @property
@@ -123,6 +133,40 @@ class ReceiverForm:
         is_in_use = self.old_section not in self.config.saved.problems
         return is_in_use and [route.name for route in self.config.alerts] == [self.old_name]
 
+    @property
+    def is_for_team(self) -> bool:
+        """Browsers also send the paths while they are hidden."""
+        return self.typed["scope"] != "cluster" and bool(self.typed["scope"] or self.typed["paths"])
+
+    @property
+    def may_leave_to_teams(self) -> bool:
+        has_teams = any(route.paths for route in self.config.alerts if route.name != self.old_name)
+        return has_teams or bool(self.typed["leave_to_teams"] or _is_yes(self._stored.get("leave_to_teams", "")))
+
+    @property
+    def paths_problem(self) -> str:
+        """What is wrong with the paths that have been typed so far."""
+        try:
+            if self.is_for_team and self.typed["paths"]:
+                self._read_scope()
+        except Refused as refusal:
+            return refusal.problems["paths"]
+        return ""
+
+    def with_added_path(self) -> ReceiverForm:
+        """Return the form after the button of an application."""
+        lines = [*self.typed["paths"].splitlines(), self.typed["add_path"]]
+        return replace(self, typed={**self.typed, "scope": "team", "paths": "\n".join(dict.fromkeys(lines))})
+
+    def to_draft(self) -> Edit:
+        """Return an edit with the filters alone, to try before the rest is valid. Raises Refused."""
+        settings = {"on": self._read_on(), "clusters": self._read_clusters()}
+        with contextlib.suppress(Refused):  # applications are offered before there is a path
+            settings |= self._read_scope()
+        if self.old_name:
+            return Edit(self.old_section, settings, self.old_section, self.typed["stamp"])
+        return Edit(ALERT_PREFIX + self.suggested_name, settings | {"url": _STAND_IN_URL})
+
     def to_edit(self) -> Edit:
         """Raises Refused."""
         return Edit(ALERT_PREFIX + self.name, self._to_settings(), self.old_section, self.typed["stamp"])
@@ -140,7 +184,21 @@ class ReceiverForm:
         settings = {key: self.typed[key] for key in ("url", "secret") if self.typed[key]}
         if self.typed["remove_secret"]:
             settings.setdefault("secret", "")
-        return settings | {"on": self._read_on(), "clusters": self._read_clusters()}
+        return settings | {"on": self._read_on(), "clusters": self._read_clusters()} | self._read_scope()
+
+    def _read_scope(self) -> dict[str, str]:
+        if not self.is_for_team:
+            return {"leave_to_teams": "yes" if self.typed["leave_to_teams"] else ""}
+        try:
+            paths = _parse_paths(self.typed["paths"])
+        except ValueError as error:
+            raise Refused({"paths": str(error)}) from None
+        if _is_yes(self._stored.get("weekly", "")):
+            advice = f"add another receiver for the team, or remove the line with weekly from {self.config.saved.path}"
+            raise Refused(
+                {"paths": f"this receiver gets the weekly risk report, which is about whole clusters: {advice}"}
+            )
+        return {"paths": ", ".join(map(write_path, paths))}
 
     def _read_on(self) -> str:
         choice = self.typed["send"] or _DEFAULT_CHOICE
@@ -164,6 +222,45 @@ class ReceiverForm:
         if not selector:
             raise Refused({"clusters": f"{advice}, or choose All"})
         return selector
+
+
+def _parse_paths(text: str) -> tuple[str, ...]:
+    """Read them like a file, but refuse what a file would take for a path that nobody meant. Raises ValueError."""
+    if len(text) > MAX_VALUE_LENGTH:
+        raise ValueError(describe_excess(len(text), MAX_VALUE_LENGTH))
+    text = "\n".join(text.splitlines())
+    for line in grammar.split_lines(text):
+        for item in grammar.split_items(line.text, grammar.always_begins_item):
+            if not item.text.startswith("/"):
+                raise ValueError(
+                    f"“{item.text}” doesn't start with a slash. Enter one path per line, such as /kafka, "
+                    "and put a path with spaces between backticks"
+                )
+    paths = parse_granted_paths(text)
+    if not paths:
+        raise ValueError("enter a path such as /kafka, or choose The whole cluster")
+    if "/" in paths:
+        raise ValueError("the path / is the whole cluster: enter the team's own paths, or choose The whole cluster")
+    return paths
+
+
+def _format_paths(stored: str) -> str:
+    """Return one path per line. Invalid ones stay as they are, so that they can be corrected."""
+    try:
+        return "\n".join(map(write_path, parse_granted_paths(stored))) or stored
+    except ValueError:
+        return stored
+
+
+def write_path(path: str) -> str:
+    return grammar.format_list([path], are_patterns=False).replace("$$", "$")  # a form has no variables
+
+
+def _is_yes(stored: str) -> bool:
+    try:
+        return values.yes_no(clean_value(stored, Form.WORD)[0])
+    except ValueError:
+        return False
 
 
 def _find_choice(on: str) -> str:

@@ -32,6 +32,8 @@ class UnheardNotice:
     hidden_keys: str
     is_any_covered: bool
     """Whether a receiver gets other alerts of one of the `clusters`."""
+    heard_by_teams: Sequence[str]
+    """Those of the `clusters` and `hidden_clusters` whose outages only teams get."""
     lacks_receivers: bool
 
 
@@ -52,14 +54,17 @@ def build_unheard_notice(request: web.Request, scope: str = ALL_CLUSTERS) -> Unh
             shown.append(cluster)
 
     dashboard = request.app[ZKDASH]
-    without_any_route = dashboard.alerts.coverage.without_any_route
+    coverage, on_same_ensemble = dashboard.alerts.coverage, dashboard.clusters.on_same_ensemble
     return UnheardNotice(
         scope=scope,
         clusters=[cluster.name for cluster in shown],
         keys=_format_keys(shown),
         hidden_clusters=[cluster.name for cluster in hidden],
         hidden_keys=_format_keys(hidden),
-        is_any_covered=any(cluster.name not in without_any_route for cluster in shown),
+        is_any_covered=any(cluster.name not in coverage.without_any_route for cluster in shown),
+        heard_by_teams=[
+            each.name for each in shown + hidden if not coverage.heard_by_teams.isdisjoint(on_same_ensemble(each.name))
+        ],
         lacks_receivers=viewer.sees_every_cluster and not dashboard.config.alerts,
     )
 

@@ -27,7 +27,7 @@ from zkdash.common.installation import Installation
 from zkdash.common.invisible import escape_in_prose, escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
-from zkdash.common.words import count, format_exact_size, format_size
+from zkdash.common.words import count, format_exact_size, format_size, listed
 from zkdash.config import Config
 from zkdash.config.sign_in_file import explain_why_unavailable, list_own_files
 from zkdash.ensemble.names import add_server_ids, map_to_brief_names, name_servers_on_shared_hosts
@@ -185,6 +185,7 @@ def _add_globals(env: jinja2.Environment) -> None:
         is_near_max_buffer=is_near_max_buffer,
         time=formatting.render_time,
         count=lambda *number_and_noun: formatting.mark_numbers(count(*number_and_noun)),
+        listed=listed,
         explain=lambda cause, reason: formatting.render_sentence(formatting.mark_times(explain(cause, reason))),
         explain_incident=lambda incident, server_names={}: formatting.render_sentence(
             formatting.mark_times(add_server_ids(words.explain_incident(incident), server_names))

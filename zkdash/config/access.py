@@ -303,10 +303,17 @@ class AccessConfig:
 
     def limits_paths(self, cluster: str, subtree: str = "/") -> bool:
         """Return whether a grant for some paths of a cluster may hide a part of this subtree from some users."""
+        return any(self._find_grants_that_hide(cluster, subtree))
+
+    def denies_part_of(self, cluster: str, subtree: str) -> bool:
+        """Like `limits_paths`, but only denials count."""
+        return any(grant.role == "none" for grant in self._find_grants_that_hide(cluster, subtree))
+
+    def _find_grants_that_hide(self, cluster: str, subtree: str) -> Iterable[GrantConfig]:
         if is_within(subtree, "/zookeeper"):  # its quotas are named after all other znodes
             subtree = "/"
         limited_grants = (grant for grant in self.grants if grant.paths != ("/",) and grant.covers_name(cluster))
-        return any(subtree == "/" or grant.hides_part_of(subtree) for grant in limited_grants)
+        return (grant for grant in limited_grants if subtree == "/" or grant.hides_part_of(subtree))
 
 
 def read_access(

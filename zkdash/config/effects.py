@@ -48,6 +48,18 @@ def list_clusters_without_route_for_lost(config: Config) -> list[str]:
     return [cluster.name for cluster in _list_unheard(config, config.clusters, "lost")]
 
 
+def list_clusters_without_owner(config: Config) -> list[str]:
+    """Return those that have a team's route, but none for the critical alerts that belong to no team."""
+    teams = [route for route in config.alerts if route.paths]
+    owners = [route for route in config.alerts if not route.paths]
+    return [
+        cluster.name
+        for cluster in config.clusters
+        if _covers_any(teams, [cluster])
+        and not any(gets_critical_alert(route, ANY_RULE, cluster.identity) for route in owners)
+    ]
+
+
 def _list_unheard(config: Config, clusters: Iterable[ClusterConfig], rule: str) -> list[ClusterConfig]:
     """Return those of the clusters whose critical alerts of a rule no route gets."""
 
@@ -182,7 +194,8 @@ def _find_unsent_znode_rules(_document: Document, config: Config) -> Iterator[Fi
     ]
     for rule in (each for each in config.znode_rules if each.severity == Severity.CRITICAL):
         clusters = [cluster for cluster in config.clusters if rule.covers(cluster.identity)]
-        if _covers_any(config.alerts, clusters) and not _covers_any(routes, clusters):
+        own_routes = [route for route in routes if rule.may_concern(route.paths or None)]
+        if _covers_any(config.alerts, clusters) and not _covers_any(own_routes, clusters):
             advice = (
                 f"no route gets this rule: add {ZNODE_RULE} to the on of a route for people, "
                 "or write severity = warning to only show it in zkdash"

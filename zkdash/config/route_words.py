@@ -47,6 +47,7 @@ def _describe_what_is_sent(route: AlertConfig) -> Iterator[Phrase]:
     elif notifications := describe_notifications(route):
         yield Phrase(notifications, is_strong=True)
         yield from _describe_clusters(route)
+        yield from _describe_scope(route)
         yield from _describe_delays(route)
     else:
         yield Phrase("only alerts that are escalated to it", is_strong=True)
@@ -81,6 +82,15 @@ def _describe_labels(route: AlertConfig) -> Iterator[Phrase]:
     if route.labels:
         yield Phrase(" with the label ")
         yield Phrase(" or ".join(route.labels), is_strong=True)
+
+
+def _describe_scope(route: AlertConfig) -> Iterator[Phrase]:
+    if route.paths:
+        yield Phrase(", only about ")
+        yield Phrase(", ".join(route.paths), is_strong=True)
+        yield Phrase(" and outages of ZooKeeper")
+    if route.leave_to_teams:
+        yield Phrase(", except those that teams' receivers get")
 
 
 def _describe_delays(route: AlertConfig) -> Iterator[Phrase]:

@@ -6,14 +6,18 @@ import enum
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from functools import cache, partial
+from itertools import takewhile
 from typing import NamedTuple
 
 import re2
 
+from zkdash.common.globs import escape_brackets, has_wildcard
 from zkdash.common.plugins import load_rule_options
 from zkdash.common.selectors import ClusterSelector, Reading, get_selector, parse_required_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
+from zkdash.common.team_paths import TeamPaths
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
 from zkdash.config.ini import Document, SourceLocation
@@ -273,6 +277,19 @@ class ZnodeRuleConfig:
 
     def select(self, clusters: Iterable[ClusterIdentity]) -> list[str]:
         return [cluster.name for cluster in clusters if self.covers(cluster)]
+
+    def may_concern(self, team: TeamPaths) -> bool:
+        """Return whether it can fire within a team's paths. A count of matches is about their common parent."""
+        if team is None:
+            return True
+        patterns = self.path.split("/")
+        if self.condition.counts_matches:
+            patterns = list(takewhile(lambda name: not has_wildcard(name), patterns))
+        roots = (path.split("/") for path in team)
+        return any(
+            len(names) <= len(patterns) and all(map(fnmatchcase, names, map(escape_brackets, patterns)))
+            for names in roots
+        )
 
 
 def read_znode_rules(document: Document) -> tuple[ZnodeRuleConfig, ...]:

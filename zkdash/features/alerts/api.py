@@ -309,6 +309,8 @@ class AlertRoute(Fields, source=AlertConfig):
     on: What it notifies about: LOST, CRITICAL, RECOVERED, and names or patterns of rules.
     clusters: Names or patterns of clusters.
     labels: Patterns of clusters' labels. Empty: all.
+    paths: A team's paths. The route only gets incidents within them, and outages of ZooKeeper. Empty: whole clusters.
+    leave_to_teams: Whether it skips the incidents about applications and znodes that routes with paths get.
     severities: Severities. Empty: all.
     group_wait: How long to wait for related incidents, in seconds; null: 0 for critical incidents, 30 for others.
     group_interval: How long to batch resolutions while other incidents of the message are open, in seconds.

@@ -17,7 +17,7 @@ from zkdash.alerts.incidents import (
     Incident,
     is_about_one_cluster,
 )
-from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
+from zkdash.alerts.planner import affects_every_team, route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
@@ -38,7 +38,7 @@ from zkdash.config.rules import (
 )
 from zkdash.ensemble.names import name_servers_briefly
 from zkdash.features.alerts.rule_limits import Limits, describe_limits, describe_znode_limits, get_settings
-from zkdash.rules.catalog import incident_types
+from zkdash.rules.catalog import get_impact, incident_types, is_about_data
 from zkdash.rules.rule import IncidentType
 from zkdash.web.components.open_alerts import is_in_maintenance, is_silenced, list_open_alerts
 from zkdash.web.core.visibility import Visible
@@ -267,6 +267,7 @@ class RuleList:
         section = ZNODE_RULE_PREFIX + rule.name
         place = self._config.origin.places.get(section) if self._config.origin else None
         scope = Scope(describe_znode_limits(rule), Source(section, place) if place else None, sorted(clusters))
+        recipients = self._find_recipients(ZNODE_RULE, {severity: clusters.intersection(self._clusters)})
         return RuleRow(
             rule=ZNODE_RULE,
             section=rule.name,
@@ -277,7 +278,7 @@ class RuleList:
             common=scope if has_details else Scope(Limits({severity: ""})),
             severities=[severity],
             firing=self._summarize_firing(alerts),
-            recipients=self._find_recipients(ZNODE_RULE, {severity: clusters.intersection(self._clusters)}),
+            recipients=[each for each in recipients if rule.may_concern(each.route.paths or None)],
             unchecked=self._find_unchecked(rule, clusters),
         )
 
@@ -327,18 +328,29 @@ class RuleList:
             routed = {
                 severity: common
                 for severity, clusters in clusters_by_severity.items()
-                if route.asks_for(sent_rule, severity) and (common := clusters & clusters_by_route[route.name])
+                if _may_get(route, sent_rule, severity) and (common := clusters & clusters_by_route[route.name])
             }
             if routed and (route.notifies_firing or route.notifies_resolved):
-                restrictions = _list_restrictions(route, routed, clusters_by_severity)
+                restrictions = _list_restrictions(route, rule, routed, clusters_by_severity)
                 is_critical_only = list(routed) == [Severity.CRITICAL] and len(clusters_by_severity) > 1
                 condition = "once LOST" if waits_for_loss else "if critical" if is_critical_only else ""
                 recipients.append(Recipient(route, restrictions, condition))
         return recipients
 
 
-def _list_restrictions(route: AlertConfig, routed: ClustersBySeverity, possible: ClustersBySeverity) -> list[str]:
+def _may_get(route: AlertConfig, rule: str, severity: Severity) -> bool:
+    is_in_scope = not route.paths or is_about_data(rule) or affects_every_team(rule, get_impact(rule, severity))
+    return is_in_scope and route.asks_for(rule, severity)
+
+
+def _list_restrictions(
+    route: AlertConfig, rule: str, routed: ClustersBySeverity, possible: ClustersBySeverity
+) -> list[str]:
     restrictions = []
+    if is_about_data(rule) and route.paths:
+        restrictions.append("only in its paths")
+    if is_about_data(rule) and route.leave_to_teams:
+        restrictions.append("unless a team gets it")
     if len(routed) < len(possible):
         restrictions.append(f"{' and '.join(sorted(routed))} only")
 

@@ -10,6 +10,7 @@ from tests.simulation.hooks import find_turn
 from tests.simulation.outcome import Finding, Message, Outcome
 from tests.simulation.routes import Route, list_routes
 from tests.simulation.spans import Spans
+from tests.simulation.teams import is_about_kafka, list_responsible_routes
 from tests.simulation.truth import CLOSING_S, ELECTION_S, GROUP_INTERVAL_S, NOTICE_RECOVERY_S, ClusterTruth, Truth
 
 _LOSS_RULES = ("lost", "no-answer", "never-connected", "session-replaced")
@@ -42,6 +43,8 @@ def judge_alerts(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
 
 
 def _is_wanted(alert: dict, route: Route) -> bool:
+    if route.znodes and alert["impact"] == "none" and alert["rule"] not in _LOSS_RULES:
+        return False
     if route.on == "*":
         return alert["severity"] != "info"
     is_general = "CRITICAL" in route.on or route.is_for_escalations
@@ -135,6 +138,8 @@ def _find_missing_alerts(route: Route, outcome: Outcome, truth: Truth) -> Iterat
 def _is_due(alert: dict, route: Route, at: float, outcome: Outcome, truth: Truth) -> bool:
     """Return whether a route must get an alert that another one got at this time."""
     is_loss = alert["rule"] in _LOSS_RULES
+    if is_about_kafka(alert) and (route.znodes or route.leaves_to_teams):
+        return route.name in list_responsible_routes(at, outcome)
     if not _is_wanted(alert, route) or (is_loss and route.joins_no_leader):
         return False
     if is_loss and route.is_hook and _has_run_for_outage(route, alert, at, outcome, truth):

@@ -255,7 +255,7 @@ def _judge_muting(channel: Channel, messages: list[Message], outcome: Outcome, t
 
 def _judge_notices(route: Route, messages: list[Message], truth: Truth) -> Iterator[Finding]:
     notices = [message for message in messages if message.is_notice]
-    if route.is_hook or route.path:
+    if route.is_hook or route.path or route.znodes:
         yield from (Finding("needless-run", each.at, f'{route.name} got "{each.data["title"]}"') for each in notices)
         return
 

@@ -116,6 +116,7 @@ class Outcome:
     - partitioned: the servers can't reach each other. office hours: the second pager's route is active.
     - cut: zkdash can't reach the servers. stopped: it isn't running. disk full. refusing: the receivers are.
     - For each path: watched N, muted N by any silence, and planned N by maintenance.
+    - team mistyped: somebody has changed the `paths` of the team's route to one that doesn't exist.
     - For each neighbour: NAME down. neighbours muted. pausing: the JVMs are. discovery failing.
     """
 

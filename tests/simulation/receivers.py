@@ -12,7 +12,8 @@ from aiohttp import web
 
 from tests.simulation.alertmanager import Post
 from tests.simulation.outcome import Finding, Message, Outcome, Page
-from tests.simulation.routes import ESCALATE_AFTER_S, Route, list_routes
+from tests.simulation.routes import ESCALATE_AFTER_S, TEAM_ROUTE, Route, list_routes
+from tests.simulation.stories import MISTYPED_PATH
 from tests.support.fakes.receivers import SECRET, Alertmanager, Discord, Opsgenie, PagerDuty, Receiver, Request, Webhook
 
 _CONFIG = """
@@ -59,6 +60,7 @@ class Receivers:
         }
         self._doubles |= {f"/webhook/{route.name}": Webhook() for route in list_routes(outcome.setup)}
         self.is_refusing = False
+        self.is_team_mistyped = False
 
     async def open(self, port: int) -> None:
         application = web.Application()
@@ -82,6 +84,11 @@ class Receivers:
 
         for route in list_routes(setup):
             section = f"[alert:{route.name}]\n{self._write_receiver_options(route, url)}on = {route.on}\n"
+            if route.znodes:
+                is_mistyped = self.is_team_mistyped and route.name == TEAM_ROUTE
+                section += f"paths = {MISTYPED_PATH if is_mistyped else route.znodes}\n"
+            if route.leaves_to_teams:
+                section += "leave_to_teams = yes\n"
             if route.path is None:
                 config += section
             elif name := name_by_path.get(route.path):

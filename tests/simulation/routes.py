@@ -9,6 +9,10 @@ from tests.simulation.stories import Setup
 ESCALATE_AFTER_S = 100
 GUARDED_ROUTE = "guarded"
 """Its script begins with the guide's line, and so leaves at a test or an outage that is over."""
+TEAM_ROUTE = "streaming"
+OTHER_TEAM_ROUTE = "payments"
+"""Nothing ever fails in its paths."""
+OWNER_ROUTE = "owner"
 
 
 class Route(NamedTuple):
@@ -21,6 +25,9 @@ class Route(NamedTuple):
     """How many of its rules may each report the same outage: the session's, and that of the probes."""
     type: str = "webhook"
     has_template: bool = False
+    znodes: str = ""
+    """Its option `paths`."""
+    leaves_to_teams: bool = False
 
     @property
     def gets_losses(self) -> bool:
@@ -61,4 +68,8 @@ def list_routes(setup: Setup) -> list[Route]:
         routes.append(Route("sms", on="LOST, RECOVERED", is_hook=True, type="command"))
     if setup.discord_on:
         routes.append(Route("discord", on=setup.discord_on, type="discord"))
+    if setup.team_paths:
+        routes.append(Route(TEAM_ROUTE, has_template=True, znodes=setup.team_paths))
+        routes.append(Route(OTHER_TEAM_ROUTE, has_template=True, znodes="/services/payments"))
+        routes.append(Route(OWNER_ROUTE, has_template=True, leaves_to_teams=True))
     return routes

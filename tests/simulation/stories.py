@@ -17,6 +17,10 @@ _CALM_AT_END_S = 70
 LONG_CALM_S = 690
 """Long enough for flapping to end."""
 PATH_NAMES = ("orders", "search")
+KAFKA_PATH = "/kafka"
+TOPIC_PATH = "/kafka/brokers/topics/single"
+"""It's all that is wrong while Kafka is partly out."""
+MISTYPED_PATH = "/kafak"
 _SHORT_FAULTS_S = (15, 25, 32, 32, 35, 35, 40, 50, 70)
 _FAULTS_S = (2, 6, 15, 35, 50, 70, 100, 100, 130, 220)
 _CALM_S = (3, 10, 20, 20, 20, 30, 30, 45, 70, 130, 240)
@@ -46,6 +50,8 @@ class Setup:
     """From and until which minute of the story a second pager is `active`. Empty: there is none."""
     discord_on: str = ""
     """The `on` of a route to Discord, which has a `mention`. Empty: there is none."""
+    team_paths: str = ""
+    """The `paths` of a team's route, beside another team's and an owner that leaves to them. Empty: there are none."""
     config: str = ""
     """More sections for zkdash. The judge assumes default options, so only stories with own checks have any."""
 
@@ -63,7 +69,8 @@ class Setup:
         scripts = f", scripts: {self.script_habits}, timeout {self.script_timeout_s} s" if self.script_habits else ""
         office = f", office minutes: {self.office_minutes}" if self.office_minutes else ""
         discord = f", Discord on {self.discord_on}" if self.discord_on else ""
-        return f"{counts}, {' and '.join(self.words)}{kafka}{proof}{slow}{scripts}{office}{discord}"
+        team = f", a team for {self.team_paths}" if self.team_paths else ""
+        return f"{counts}, {' and '.join(self.words)}{kafka}{proof}{slow}{scripts}{office}{discord}{team}"
 
 
 class Step(NamedTuple):
@@ -127,6 +134,9 @@ def invent(seed: int) -> Story:
     until = max([until, *(step.at for step in partition)])
     steps += [*partition, Step(until + calm_s, "end")]
     setup = _invent_receivers(dice, setup, steps)
+    setup = replace(setup, team_paths=_invent_team(dice, setup))
+    if setup.team_paths == KAFKA_PATH and dice.random() < 0.3:
+        steps.append(Step(dice.uniform(WARM_UP_S, until), "mistype_team"))
     return Story(setup, tuple(sorted(steps, key=lambda step: step.at)), seed)
 
 
@@ -237,6 +247,12 @@ def _invent_receivers(dice: random.Random, setup: Setup, steps: list[Step]) -> S
         office_minutes=dice.choice(((), (0, minute), (0, minute), (minute, minute + 2))),
         discord_on=dice.choice(("", "*", "*", "LOST, CRITICAL, RECOVERED")),
     )
+
+
+def _invent_team(dice: random.Random, setup: Setup) -> str:
+    if dice.random() < (0.2 if setup.has_kafka else 0.85):
+        return ""
+    return dice.choice((KAFKA_PATH, KAFKA_PATH, KAFKA_PATH, TOPIC_PATH, TOPIC_PATH, MISTYPED_PATH))
 
 
 def _invent_neighbours(dice: random.Random, setup: Setup, trouble: list[Step]) -> Iterator[Step]:

@@ -172,6 +172,11 @@ class World:
         self._paths[number].team = team
         await self.reload()
 
+    async def mistype_team(self) -> None:
+        self._receivers.is_team_mistyped = True
+        self._note("team mistyped", True)
+        await self.reload()
+
     async def rename(self, number: int) -> None:
         if path := self._paths.get(number):
             path.former_names.append(path.name)

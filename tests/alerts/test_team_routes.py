@@ -21,11 +21,11 @@ from zkdash.alerts.planner import route_matches_incident
 from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.replay import replay
 from zkdash.alerts.wording import describe_impact
+from zkdash.cli.check import _describe_routes
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Phrase, Sentence
 from zkdash.common.team_paths import find_common_ancestor, to_stored_paths
 from zkdash.config.alerts import AlertingConfig, UnavailableNotifier, _sends_each_alert
-from zkdash.config.effects import list_clusters_without_owner
 from zkdash.config.route_words import describe_route_after_name
 from zkdash.rules.rule import Level
 from zkdash.store import Store
@@ -139,9 +139,14 @@ def test_check_says_what_both_get_and_that_a_team_is_no_owner(configured):
     team, owner = map(describe_route_after_name, config.alerts)
     assert team.endswith("only about /kafka and outages of ZooKeeper")
     assert owner.endswith("except those that teams' receivers get")
-    assert list_clusters_without_owner(config) == []
-    assert list_clusters_without_owner(configured(f"{CLUSTER}{TEAM}paths = /kafka\n")) == ["prod"]
-    assert list_clusters_without_owner(configured(CLUSTER)) == []
+    assert not any("LOST" in line for line in _describe_routes(config))
+    without_owner = configured(f"{CLUSTER}{TEAM}paths = /kafka\n")
+    assert "No route without paths gets LOST alerts for prod" in _describe_routes(without_owner)
+
+
+def test_team_does_not_hide_that_the_owner_lacks_outages(configured):
+    config = configured(f"{CLUSTER}{TEAM}paths = /kafka\n{OWNER}on = server-*\n")
+    assert any("no route without paths gets LOST" in str(warning) for warning in config.warnings)
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_judge_misses_an_alert_about_kafka(outcome, route):
 @pytest.mark.parametrize("route", [TEAM_ROUTE, OTHER_TEAM_ROUTE, OWNER_ROUTE])
 def test_judge_misses_an_outage(outcome, route):
     outcome.messages[route] = select_about_kafka(outcome, route)
-    assert "missed-lost" in list_broken_rules(outcome)
+    assert "missed-alert" in list_broken_rules(outcome)
 
 
 @pytest.mark.parametrize(("route", "rule"), [(OTHER_TEAM_ROUTE, "wrong-team"), (OWNER_ROUTE, "unwanted-alert")])

@@ -48,23 +48,16 @@ def list_clusters_without_route_for_lost(config: Config) -> list[str]:
     return [cluster.name for cluster in _list_unheard(config, config.clusters, "lost")]
 
 
-def list_clusters_without_owner(config: Config) -> list[str]:
-    """Return those that have a team's route, but none for the critical alerts that belong to no team."""
-    teams = [route for route in config.alerts if route.paths]
-    owners = [route for route in config.alerts if not route.paths]
-    return [
-        cluster.name
-        for cluster in config.clusters
-        if _covers_any(teams, [cluster])
-        and not any(gets_critical_alert(route, ANY_RULE, cluster.identity) for route in owners)
-    ]
+def name_missing_route(config: Config) -> str:
+    """Return what the clusters of `list_clusters_without_route_for_lost` lack. A team's route may get their loss."""
+    return "route without paths" if any(route.paths for route in config.alerts) else "route"
 
 
 def _list_unheard(config: Config, clusters: Iterable[ClusterConfig], rule: str) -> list[ClusterConfig]:
-    """Return those of the clusters whose critical alerts of a rule no route gets."""
+    """Return those of the clusters whose critical alerts of a rule no route gets. A team's route doesn't count."""
 
     def is_heard(cluster: ClusterIdentity) -> bool:
-        return any(gets_critical_alert(route, rule, cluster) for route in config.alerts)
+        return any(gets_critical_alert(route, rule, cluster) for route in config.alerts if not route.paths)
 
     return [cluster for cluster in clusters if not is_heard(cluster.identity)]
 
@@ -147,13 +140,14 @@ def _find_routes_without_the_worst(_document: Document, config: Config) -> Itera
     """
     for route in config.alerts:
         is_chosen = route.severities or route.on == {"none"} or not route.notifies_firing
-        if is_chosen or route.asks_for("lost", Severity.CRITICAL):
+        if is_chosen or route.paths or route.asks_for("lost", Severity.CRITICAL):
             continue
         own_clusters = (cluster for cluster in config.clusters if route.covers(cluster.identity))
         if names := [cluster.name for cluster in _list_unheard(config, own_clusters, "lost")]:
             advice = (
-                f"no route gets LOST alerts for {listed(names, _MAX_NAMED_CLUSTERS)}: add CRITICAL to a route that "
-                f"notifies people. If that's intended, add severity = {', '.join(_list_severities(route))}"
+                f"no {name_missing_route(config)} gets LOST alerts for {listed(names, _MAX_NAMED_CLUSTERS)}: "
+                "add CRITICAL to a route that notifies people. "
+                f"If that's intended, add severity = {', '.join(_list_severities(route))}"
             )
             yield Finding(ALERT_PREFIX + route.name, "on", advice)
 
@@ -182,8 +176,11 @@ def _find_severities_without_trigger(document: Document, config: Config) -> Iter
 
         asks_for_outages = document.has(section, "on") and not route.on.isdisjoint({"LOST", "CRITICAL"})
         own_clusters = (cluster for cluster in config.clusters if route.covers(cluster.identity))
-        if drops_critical and asks_for_outages and _list_unheard(config, own_clusters, "lost"):
-            advice = "this filters out the LOST alerts that on asks for, and no other route gets them: add critical"
+        if drops_critical and asks_for_outages and not route.paths and _list_unheard(config, own_clusters, "lost"):
+            advice = (
+                f"this filters out the LOST alerts that on asks for, and no other {name_missing_route(config)} "
+                "gets them: add critical"
+            )
             yield Finding(section, "severity", advice)
 
 

@@ -285,10 +285,10 @@ class ZnodeRuleConfig:
         patterns = self.path.split("/")
         if self.condition.counts_matches:
             patterns = list(takewhile(lambda name: not has_wildcard(name), patterns))
+        patterns = list(map(escape_brackets, patterns))
         roots = (path.split("/") for path in team)
         return any(
-            len(names) <= len(patterns) and all(map(fnmatchcase, names, map(escape_brackets, patterns)))
-            for names in roots
+            len(names) <= len(patterns) and all(map(fnmatchcase, names, patterns, strict=False)) for names in roots
         )
 
 

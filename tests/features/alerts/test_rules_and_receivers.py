@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -126,6 +127,31 @@ async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(share
     assert "< 21 days" in await read_line(shared_site, "rule-certificate")
     line = await read_line(shared_site, "rule-znode-lease")
     assert line == "lease /private/lease in acme Critical Missing for 30 s Notifies pager"
+
+
+async def test_rules_and_the_api_say_what_a_team_and_the_owner_get(tmp_path: Path, there: Receiver) -> None:
+    team = route(there, "zqteam", paths=("/private",))
+    routes = (
+        team,
+        route(there, "zqother", paths=("/kafka",)),
+        route(there, "owner", leave_to_teams=True, teams=(team,)),
+    )
+    async with running_site(tmp_path, "acme", routes=routes) as site:
+        lease = ZnodeRuleConfig("lease", "/private/lease", ZnodeCondition("missing"), ("acme",), "critical", 30)
+        site.platform.config = replace(site.platform.config, znode_rules=(lease,))
+
+        application = await read_rule(site, "rule-app-unavailable")
+        assert "zqteam only in its paths" in application
+        assert "owner unless a team gets it" in application
+        assert "zqteam" in await read_rule(site, "rule-lost")
+        assert "zqteam" not in await read_rule(site, "rule-server-down")
+        znode = await read_rule(site, "rule-znode-lease")
+        assert "zqteam" in znode
+        assert "zqother" not in znode
+
+        listed = json.loads(await site.text("/api/v1/alert-routes"))["routes"]
+        scopes = [(each["paths"], each["leave_to_teams"]) for each in listed]
+        assert scopes == [(["/private"], False), (["/kafka"], False), ([], True)]
 
 
 @READS

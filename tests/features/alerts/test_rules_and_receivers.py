@@ -138,7 +138,8 @@ async def test_rules_and_the_api_say_what_a_team_and_the_owner_get(tmp_path: Pat
     )
     async with running_site(tmp_path, "acme", routes=routes) as site:
         lease = ZnodeRuleConfig("lease", "/private/lease", ZnodeCondition("missing"), ("acme",), "critical", 30)
-        site.platform.config = replace(site.platform.config, znode_rules=(lease,))
+        usual = RulesConfig(default_rule_settings(), {})
+        site.platform.config = replace(site.platform.config, rules=usual, znode_rules=(lease,))
 
         application = await read_rule(site, "rule-app-unavailable")
         assert "zqteam only in its paths" in application

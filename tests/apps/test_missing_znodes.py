@@ -32,7 +32,9 @@ class Watch:
         self.rules = ZnodeRules(bus, None, APPS, engine)
         self.watched = self.rules._watched_rules["prod", "pay"] = _WatchedRule(self.rule, Mock())
         for last in self.log[-1:]:
-            engine.load([FiringRule("prod", last.rule, last.subject, last.severity, last.at, last.reason_phrases, last.paths)])
+            engine.load(
+                [FiringRule("prod", last.rule, last.subject, last.severity, last.at, last.reason_phrases, last.paths)]
+            )
 
     def read(self, found, after_ms=MINUTE_MS, **snapshot):
         self.now += after_ms

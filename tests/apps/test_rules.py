@@ -255,7 +255,9 @@ async def test_stored_alert_of_a_type_stands_only_for_the_application_that_was_f
     earlier = Judge()
     earlier.watch(down, 40)
     (fired,) = earlier.log
-    judge.engine.load([FiringRule("prod", fired.rule, "kafka", Severity.CRITICAL, 0, fired.reason_phrases, fired.paths)])
+    judge.engine.load(
+        [FiringRule("prod", fired.rule, "kafka", Severity.CRITICAL, 0, fired.reason_phrases, fired.paths)]
+    )
     judge.watch(beside(down, up), 40)
     assert judge.log == []
 
@@ -273,7 +275,11 @@ async def test_incident_continues_when_grants_change(named: bool, subject: str, 
         (fired,), judge = judge.log, Judge()
         judge.log.append(fired)
         judge.engine.load(
-            [FiringRule("prod", fired.rule, fired.subject, Severity.CRITICAL, fired.at, fired.reason_phrases, fired.paths)]
+            [
+                FiringRule(
+                    "prod", fired.rule, fired.subject, Severity.CRITICAL, fired.at, fired.reason_phrases, fired.paths
+                )
+            ]
         )
 
     judge.named = not named

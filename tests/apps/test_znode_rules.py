@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from itertools import zip_longest
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -20,6 +21,7 @@ from zkdash.apps.rule_preview import build_rule_preview
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, check_znodes, to_subtree
 from zkdash.common.events import Cause, Observation, Severity
 from zkdash.common.path_aliases import PathAliases, redact_subject
+from zkdash.common.team_paths import to_stored_paths
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
@@ -147,7 +149,9 @@ def registry(empty: Iterable[int], *, size: int = 150, **more: Any) -> Snapshot:
 class Watch:
     """Evaluates a rule about a registry on a clock of its own."""
 
-    def __init__(self, *, for_s: float = 0, firing: Iterable[str] = (), denied: str = "") -> None:
+    def __init__(
+        self, *, for_s: float = 0, firing: Iterable[str] = (), paths: Iterable[str] = (), denied: str = ""
+    ) -> None:
         self.now = NOW
         self.log = list[Observation]()
         bus = Bus()
@@ -156,7 +160,10 @@ class Watch:
         engine = bus.rule_engine(RuleLog(self.log.append, now=lambda: self.now))
         self.rules = ZnodeRules(bus, Mock(), APPS, engine)
         self.rules._watched_rules["prod", "gone"] = _WatchedRule(replace(PROVIDERS, for_s=for_s), Mock())
-        engine.load(FiringRule("prod", "znode", subject, Severity.CRITICAL, NOW) for subject in firing)
+        engine.load(
+            FiringRule("prod", "znode", subject, Severity.CRITICAL, NOW, paths=to_stored_paths([path]))
+            for subject, path in zip_longest(firing, paths, fillvalue="/")
+        )
 
     def see(self, snapshot: Snapshot) -> list[tuple[str, Cause]]:
         """Return what is recorded about a snapshot 30 s later."""
@@ -198,7 +205,7 @@ async def test_shared_alert_lasts_until_its_znodes_recover_and_leaves_room_for_n
 
 
 async def test_restart_keeps_all_alerts_and_corrects_the_count() -> None:
-    watch = Watch(for_s=60, firing=[f"gone {providers(140)}", OTHERS])
+    watch = Watch(for_s=60, firing=[f"gone {providers(140)}", OTHERS], paths=[providers(140)])
     assert watch.see(registry([], size=0, listing_errors={"/dubbo": "no read permission"})) == []
     assert watch.see(registry([1, 2, 140])) == [(OTHERS, Cause.FIRING)]
     assert "stands for 2 without" in watch.log[0].reason
@@ -212,7 +219,7 @@ async def test_long_paths_have_short_subjects_that_last_through_a_restart() -> N
     assert len(set(subjects)) == 2
     assert max(len(subject.encode()) for subject in subjects) <= 2_000
 
-    watch = Watch(firing=subjects)
+    watch = Watch(firing=subjects, paths=[first, second])
     assert watch.see(both) == []
     assert watch.see(registry([], size=0, listing_errors={"/dubbo": "no read permission"})) == []
     assert [watch.rules._explain_if_path_changed("prod", ("znode", subject)) for subject in subjects] == ["", ""]
@@ -276,7 +283,7 @@ def test_alias_cannot_be_made_without_the_key() -> None:
 
 @pytest.mark.parametrize("denied", ["/dubbo", ""])
 async def test_alias_lasts_through_a_restart(denied: str) -> None:
-    watch = Watch(firing=[alias(1), alias(140)], denied=denied)
+    watch = Watch(firing=[alias(1), alias(140)], paths=[providers(1), providers(140)], denied=denied)
     assert watch.see(registry([1], size=100, complete=False)) == []
     assert watch.rules._explain_if_path_changed("prod", ("znode", alias(140))) == ""
     assert watch.see(registry([1], size=100)) == []

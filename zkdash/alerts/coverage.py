@@ -166,7 +166,7 @@ def _keep_left_to(
     team: AlertConfig, owner: AlertConfig, samples: Iterable[_Sample], lookup: ClusterLookup
 ) -> set[_Sample]:
     """Return the alerts that the owner would leave to this team."""
-    if team.hours or team.for_s:
+    if not team.sends_each_alert:
         return set()
     asked_for = _keep_matching(replace(owner, teams=()), samples, lookup)
     return asked_for - _keep_matching(replace(owner, teams=(team,)), asked_for, lookup)

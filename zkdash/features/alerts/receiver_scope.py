@@ -4,13 +4,10 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from zkdash.alerts.coverage import Handover, Overlap, find_handovers, find_overlaps
 from zkdash.apps.application import Application
-from zkdash.apps.znode_rules import to_root
-from zkdash.common.globs import escape_brackets
 from zkdash.common.paths import is_within
 from zkdash.common.words import listed
 from zkdash.config import Config
@@ -92,18 +89,9 @@ def describe_path(path: str, team_paths: Sequence[str], contents: Mapping[str, C
                 caveat = "" if is_covered else ". Its general problems go to the cluster's owner"
                 clusters_by_words[f"Part of {title}", caveat][cluster] = None
         for rule in rules:
-            if _can_fire_within(rule, path):
+            if rule.may_concern((path,)):
                 clusters_by_words[f"Znode rule {rule.name}", ""][cluster] = None
     return [f"{what} in {listed(names, _MAX_NAMES)}{caveat}" for (what, caveat), names in clusters_by_words.items()]
-
-
-def _can_fire_within(rule: ZnodeRuleConfig, path: str) -> bool:
-    if is_within(to_root(rule.path), path):
-        return True
-    if rule.condition.counts_matches:  # its one alert is about the root
-        return False
-    names, patterns = path.split("/"), escape_brackets(rule.path).split("/")
-    return len(names) <= len(patterns) and all(map(fnmatchcase, names, patterns, strict=False))
 
 
 def list_offers(team_paths: Sequence[str], contents: Mapping[str, Contents]) -> list[Offer]:

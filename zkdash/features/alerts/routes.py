@@ -78,7 +78,7 @@ async def show_route(request: web.Request) -> web.Response:
         status=400 if form.problems else 200,
         route=route,
         group_interval_s=get_group_interval_s(route),
-        sentence=list(describe_route(replace(route, paths=receiver.shown_paths))),
+        sentence=list(describe_route(route)),
         on_with_critical=suggest_sending_critical(route),
         receiver=receiver,
         sources=Sources(visible.unfiltered.config),

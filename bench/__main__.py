@@ -32,6 +32,7 @@ NAMES = (
     "history_page",
     "charts_page",
     "rules_page",
+    "team_views",
     "search",
     "bulk_reads",
     "snapshots",

@@ -72,6 +72,10 @@ RATIOS = (
     Ratio("outage_page", "CPU", "zkdash", "summary", goal=2),
     Ratio("history_page", "CPU", "zkdash", "77b7a0d8", goal=1.5),
     Ratio("history_page", "CPU", "zkdash, 100,000 znodes", "one znode", goal=1.5),
+    *(
+        Ratio("team_views", figure, "zkdash", "ac4395282", goal=1.2)
+        for figure in ("overview", "cluster", "timeline", "all events", "disconnect")
+    ),
     Ratio("search", "end", "zkdash", "kazoo"),
     Ratio("bulk_reads", "server's CPU", "zkdash, search by data", "kazoo, all data"),
     Ratio("snapshots", "CPU", "zkdash", "SnapshotRecursiveSummary", goal=0.8),

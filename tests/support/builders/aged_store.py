@@ -28,6 +28,7 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.common.team_paths import to_stored_paths
 from zkdash.history import blocks, rollups
 from zkdash.history.measures import COMBINED_MEASURES, ROLLED_UP
 from zkdash.store import schema, to_asyncpg_arguments
@@ -309,8 +310,9 @@ class _Past:
     def _add_znode_alerts(self) -> None:
         for number in range(self.age.znode_alerts):
             at = self.end - (self.age.znode_alerts - number) * 1000
-            subject = f"jobs /jobs/{number % self.age.znodes}"
-            about = {"cluster": name_cluster(0), "rule": "znode", "subject": subject, "severity": "warning"}
+            path = f"/jobs/{number % self.age.znodes}"
+            about = {"cluster": name_cluster(0), "rule": "znode", "subject": f"jobs {path}", "severity": "warning"}
+            about["paths"] = to_stored_paths([path])
             firing = self._add_event(kind="rule", cause="firing", at=at, **about)
             resolution = self._add_event(kind="rule", cause="resolved", at=at + 500, **about)
             times = {"opened_at": at, "last_seen_at": resolution["at"], "resolved_at": resolution["at"]}

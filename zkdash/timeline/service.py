@@ -32,6 +32,7 @@ from zkdash.store import transitions as transition_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import EventFilter
 from zkdash.store.fallback import FallbackStore
+from zkdash.store.missing_paths import fill_missing_paths
 from zkdash.store.queries import Upsert, execute_batch, find_row, insert_one, save
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection, events, runs
@@ -316,6 +317,8 @@ class EventService(Service):
         try:
             previous_run, last_events = await self._read_end_of_log()
             await self._begin_run(previous_run, started_at, was_standby=was_standby)
+            async with self._store.begin_recording() as connection:
+                await fill_missing_paths(connection)
             await self.live_store.start()
         except StoreUnavailable as error:
             raise StartError(f"can't write the history: {error}") from error

@@ -239,11 +239,17 @@ def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
     page = open_page(own=True)
     sign_in(page, dash)
     dialog = fill_in_dialog(page)
-    expect(dialog.locator("#share-summary")).to_contain_text("kafka and shop, and the znodes at and below /")
-    expect(dialog.locator("#share-summary")).to_contain_text(re.compile(r"and applications \(.*Kafka"))
+    expect(dialog.locator("#share-summary")).to_contain_text("kafka and shop, and all znodes and applications")
+    expect(dialog.locator("#share-applications")).to_contain_text(re.compile(r"Included: .*Kafka"))
     dialog.get_by_label("Paths").fill("/brokers")
-    expect(dialog.locator("#share-summary")).to_contain_text("To include the Kafka page, add the path /.")
+    expect(dialog.get_by_role("button", name="Add Kafka")).to_be_visible()
     assert violations(page, "#share") == {}
+
+    dialog.get_by_role("button", name="Add Kafka").press("Enter")
+    dialog.get_by_label("Lifetime").select_option(label="Until revoked")
+    expect(dialog.locator("#share-summary")).to_contain_text(re.compile(r"Until you revoke it.*/brokers, /admin", re.S))
+    expect(dialog.locator("#share-applications")).to_contain_text("Included: Kafka")
+    expect(dialog.get_by_label("Paths")).to_be_focused()
 
     with page.expect_popup() as opened:
         dialog.get_by_role("button", name="Preview as reader").click()
@@ -259,6 +265,7 @@ def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
     dialog.get_by_label("Snapshot").check()
     expect(dialog.locator("#share-summary")).to_contain_text("this page as it is now")
     expect(dialog.get_by_label("Name", exact=True)).to_be_hidden()
+    expect(dialog.get_by_label("Lifetime")).to_have_value("90d")
 
 
 def test_revoked_view_ends_while_it_is_open(dash, open_page):

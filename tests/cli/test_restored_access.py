@@ -17,6 +17,7 @@ import pytest
 from tests.support.builders.backups import add_run, configure_sign_in, file_of
 from tests.support.services.stores import sqlite_store
 from zkdash.cli.program import main
+from zkdash.store.access import NO_EXPIRY
 
 FUTURE = 1 << 50
 RELEASED_STORES = sorted(Path(__file__).parents[1].glob("data/releases/*/store.sqlite.xz"))
@@ -104,6 +105,23 @@ def test_revocations_and_lost_groups_are_kept(
     for table in ("tokens", "sessions", "shares"):
         assert execute(database, f"SELECT DISTINCT groups FROM {table}") == [("[]",)]
     assert backup.read_bytes() == before
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("is_database_new", [False, True])
+def test_view_without_expiry_that_has_ended_and_been_pruned_does_not_return(database, is_database_new):
+    add_credentials(database, "ended")
+    add_credentials(database, "valid")
+    execute(database, f"UPDATE shares SET expires_at = {NO_EXPIRY}")
+    backup = back_up(database)
+    execute(database, "DELETE FROM shares WHERE title = 'ended'")
+    if is_database_new:  # it can't tell
+        database.unlink()
+
+    restore(backup, database)
+
+    working = execute(database, "SELECT title FROM shares WHERE revoked_at IS NULL ORDER BY id")
+    assert working == ([("ended",), ("valid",)] if is_database_new else [("valid",)])
 
 
 def test_token_that_was_reassigned_keeps_the_groups_of_its_owner_in_the_backup(database: Path) -> None:

@@ -7,9 +7,7 @@ from functools import lru_cache
 from zkdash.access.sessions import hash_secret
 from zkdash.access.sharing import ShareLink, TeamScope
 from zkdash.config.views import ViewConfig
-
-NEVER = 2**62
-"""Their `expires_at`."""
+from zkdash.store.access import NO_EXPIRY
 
 
 def list_declared_views(configs: tuple[ViewConfig, ...]) -> list[ShareLink]:
@@ -32,7 +30,7 @@ def _to_link(config: ViewConfig) -> ShareLink:
         made_by="",
         groups=(),
         via="",
-        expires_at=NEVER,
+        expires_at=NO_EXPIRY,
         password_hash="",
         fixed=False,
         clusters=(),

@@ -28,6 +28,7 @@ from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, renames, schema
+from zkdash.store.access import NO_EXPIRY
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import find_row, insert_one, update_row
 from zkdash.store.rows import Row, from_row
@@ -166,6 +167,10 @@ class ShareLink:
         return bool(self.section)
 
     @property
+    def lasts_until_revoked(self) -> bool:
+        return self.expires_at == NO_EXPIRY
+
+    @property
     def audit_name(self) -> str:
         return f"[{self.section}]: {self.title}" if self.is_declared else f"share {self.id}: {self.title}"
 
@@ -226,12 +231,12 @@ class NewShareLink:
     """A link to create.
 
     `content` is None for a live view. For a snapshot, it's the page as rendered with the permissions `seen` and the
-    rules `masking`.
+    rules `masking`. `lasts_ms` is None for a team view that lasts until it's revoked.
     """
 
     title: str
     address: str
-    lasts_ms: int
+    lasts_ms: int | None
     password: str = ""
     content: str | None = None
     title_follows_outage: bool = False
@@ -242,6 +247,11 @@ class NewShareLink:
     is_preview: bool = False
     contact: str = ""
     limits: tuple[Limit, ...] = ()
+
+
+def to_expiry(now: int, lasts_ms: int | None) -> int:
+    """Return the `expires_at` for a lifetime that begins now. None stands for "until revoked"."""
+    return NO_EXPIRY if lasts_ms is None else now + lasts_ms
 
 
 class LinkChanged(Exception):
@@ -286,7 +296,7 @@ class ShareLinks:
             "address": draft.address,
             "made_at": now,
             **_to_owner_columns(creator),
-            "expires_at": now + draft.lasts_ms,
+            "expires_at": to_expiry(now, draft.lasts_ms),
             "password_hash": await asyncio.to_thread(hash_password, draft.password) if draft.password else "",
             "fixed": draft.content is not None,
             "clusters": orjson.dumps(draft.clusters).decode(),
@@ -320,6 +330,9 @@ class ShareLinks:
     async def list_team_views(self) -> list[ShareLink]:
         """Return everybody's team views that have neither expired nor been revoked."""
         return list(map(self._from_row, await self._store.read(access.find_team_views, now_ms())))
+
+    async def list_views_without_expiry(self) -> list[ShareLink]:
+        return list(map(self._from_row, await self._store.read(access.find_views_without_expiry)))
 
     async def opened(self, share: ShareLink) -> None:
         """Count a visit. While the store can't be written, it's counted in memory, as is that of a declared view."""
@@ -362,6 +375,10 @@ class ShareLinks:
     async def extend(self, share_id: int, expires_at: int) -> None:
         await self._store.write(update_row, schema.shares, share_id, expires_at=expires_at)
 
+    async def add_expiry(self, view: ShareLink, expires_at: int) -> None:
+        """Let a view expire that lasted until it was revoked. Raises LinkChanged."""
+        await self._change(view, {"expires_at": expires_at}, expires_at=NO_EXPIRY)
+
     async def confirm_cluster(self, share_id: int, name: str) -> None:
         """Let a link include the cluster that has the name of a removed one."""
         await self._store.write(renames.change_removed_clusters, schema.shares, share_id, partial(confirm, name=name))
@@ -399,12 +416,12 @@ class ShareLinks:
     def _hand_to(self, link: ShareLink, owner: Person) -> Row:
         return {**_to_owner_columns(owner), "limits": json.dumps(self.list_limits(link, owner))}
 
-    async def _change(self, link: ShareLink, changes: Row) -> None:
+    async def _change(self, link: ShareLink, changes: Row, **also_expected: int) -> None:
         async with self._store.begin() as connection:
             row = await find_row(connection, schema.shares, id=link.id)
             if row is None or _to_what_decides_access(self._from_row(row)) != _to_what_decides_access(link):
                 raise LinkChanged
-            expected = {name: row[name] for name in ("token_hash", "made_by", "via", "limits")}
+            expected = {name: row[name] for name in ("token_hash", "made_by", "via", "limits")} | also_expected
             if not await access.change_share(connection, link.id, expected, changes):
                 raise LinkChanged
 

@@ -11,6 +11,8 @@ from zkdash.store.queries import delete_first, fetch, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, audit, saved_views, sessions, shares, tokens
 
+NO_EXPIRY = 253_370_764_800_000
+"""The `expires_at` of a team view that lasts until it's revoked. It's in the year 9999, so it's still a valid date."""
 _VIEW_ORDER = (saved_views.c.pinned.desc(), saved_views.c.name, saved_views.c.id)
 _OWNER_COLUMNS = ((sessions, sessions.c.who), (tokens, tokens.c.who), (shares, shares.c.made_by))
 
@@ -110,6 +112,10 @@ async def find_team_views(connection: Connection, now: int) -> list[Row]:
     return await fetch(connection, query)
 
 
+async def find_views_without_expiry(connection: Connection) -> list[Row]:
+    return await fetch(connection, select(shares).filter_by(expires_at=NO_EXPIRY, revoked_at=None))
+
+
 async def find_unrevoked_links(connection: Connection) -> list[Row]:
     """Return the share links that aren't revoked, without the content of snapshots."""
     columns = [column for column in shares.c if column is not shares.c.content]
@@ -152,7 +158,8 @@ async def find_unrevoked_shares(connection: Connection, via: str, made_before: i
 
 async def prune_shares(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` share links that ended before a given time. Returns the number deleted."""
-    return await delete_first(connection, shares.c.id, shares.c.expires_at < before, limit=limit)
+    has_ended = (shares.c.expires_at < before) | ((shares.c.expires_at == NO_EXPIRY) & (shares.c.revoked_at < before))
+    return await delete_first(connection, shares.c.id, has_ended, limit=limit)
 
 
 async def add_row(connection: Connection, table: Table, row: Row) -> None:

@@ -23,6 +23,7 @@ from sqlalchemy import Connection, text
 from sqlalchemy.exc import ProgrammingError
 
 from zkdash.common.clock import now_ms
+from zkdash.store.access import NO_EXPIRY
 
 type Row = dict[str, Any]
 
@@ -177,7 +178,11 @@ class _RevocationCopier:
                 continue
 
             credential = Credential("share link", row["title"], row["made_by"])
-            if replaced_row is None:
+            was_pruned = replaced_rows is not None and row["made_at"] <= self._common_history_until
+            if replaced_row is None and was_pruned and row["expires_at"] == NO_EXPIRY:  # only ended ones are pruned
+                self._update("shares", row, revoked_at=self._now, revoked_by=_ENDED_BY_RESTORE)
+                self.access.revoked.append(credential)
+            elif replaced_row is None:
                 self.access.unverified.append(credential)
             elif replaced_row["revoked_at"] is not None:
                 self.access.revoked.append(credential)

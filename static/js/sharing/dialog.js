@@ -16,6 +16,7 @@ export async function openForm(url) {
   await Promise.all([stylesLoaded, htmx.ajax("GET", url, SWAP).catch(() => {})]);
   if (!content.firstElementChild) return location.assign(url);
 
+  offerLifetimesOfKind();
   dialog.showModal();
   content.querySelector("[name=kind]:checked")?.focus();
 }
@@ -46,6 +47,27 @@ async function submitForm(event) {
   if (await copying) content.querySelector("[data-copied]").hidden = false;
 }
 
+/** Moves the focus, because the button is about to disappear. */
+function addPaths({ target }) {
+  if (!target.matches?.("[data-adds-paths]")) return;
+  const field = target.form.elements.paths;
+  const lines = `${field.value}\n${target.dataset.addsPaths}`.split("\n").map((line) => line.trim());
+  field.value = [...new Set(lines.filter(Boolean))].join("\n");
+  field.focus();
+  field.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+/** Only a team view can last until it's revoked. */
+function offerLifetimesOfKind() {
+  const option = document.querySelector("[data-only-for-team]");
+  if (!option) return;
+  option.disabled = option.form.elements.kind.value !== "team";
+  if (option.disabled && option.selected) option.previousElementSibling.selected = true;
+}
+
 // Text in a closed form would keep the page from reloading, and a link is shown only once.
 dialog.addEventListener("close", () => content.replaceChildren());
 document.addEventListener("submit", submitForm);
+document.addEventListener("click", addPaths);
+document.addEventListener("input", offerLifetimesOfKind);
+offerLifetimesOfKind();

@@ -411,7 +411,7 @@ async def test_declared_view_has_no_owner_and_needs_no_database(site, ada, root,
     declare(site, view)
     link = f"/s/{view.secret}"
 
-    assert "Read-only view. Contact: #oncall" in await read_words(reader, link)
+    assert re.search(r"Read-only view\. Shows [^.]+\. Contact: #oncall", await read_words(reader, link))
     assert await list_paths(site, link) == ONLY_KAFKA
     with away(site.platform.store):
         assert await list_clusters(reader, link) == KAFKA_CLUSTERS

@@ -170,7 +170,9 @@ def test_status_page_options_are_read(tmp_path: Path) -> None:
     configured = Configured(tmp_path)
     text = "[status:shop]\nclusters = prod, eu-*\npublic = yes\n[sharing]\nlongest = 1h\n"
     assert configured(text).sharing == SharingConfig(
-        longest_s=3600.0, statuses=(StatusConfig("shop", ("prod", "eu-*"), title="shop", public=True),)
+        longest_s=3600.0,
+        is_longest_set=True,
+        statuses=(StatusConfig("shop", ("prod", "eu-*"), title="shop", public=True),),
     )
     assert configured.error("[status:shop]\n").endswith("set clusters to the clusters that it shows")
     assert "a name has 1 to 100 letters" in configured.error("[status:a b]\nclusters = x\n")

@@ -399,15 +399,16 @@ async def test_hundreds_of_clusters_can_be_chosen(site, ada):
 @pytest.mark.parametrize(
     ("form", "words"),
     [
-        (team_form("kafka-eu", "kafka-us"), "outages of kafka-eu and kafka-us, but no znodes, connected clients"),
+        (team_form("kafka-eu", "kafka-us"), "its applications in kafka-eu and kafka-us, but no znodes."),
         (
             team_form(pattern="kafka-*"),
             "all clusters that match kafka-* (currently kafka-eu and kafka-us, and any added later)",
         ),
         (
             team_form("kafka-eu", paths="/brokers/\r\n/config"),
-            "at and below /brokers and /config with their data (secrets masked)",
+            "applications in /brokers and /config. Problems in other paths don't show.",
         ),
+        (team_form("kafka-eu", paths="/"), "in kafka-eu, and all znodes and applications. Replace the URL"),
         (team_form("kafka-eu", password="sesame"), "anyone with the link and its password"),
         (team_form(kind="fixed"), "can see this page as it is now"),
     ],

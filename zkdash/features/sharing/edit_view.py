@@ -10,18 +10,11 @@ from zkdash.access.removed_clusters import NONE_REMOVED, list_unconfirmed
 from zkdash.access.sharing import ShareLink, TeamScope
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing.entrance import audit_link
-from zkdash.features.sharing.links import (
-    changing_link,
-    confirm_person,
-    forbid_api_token_callers,
-    get_lifetime_ms,
-    list_lifetimes,
-    require_editable_view,
-)
+from zkdash.features.sharing.lifetimes import format_expiry, get_expiry, get_kept_expiry, list_lifetimes
+from zkdash.features.sharing.links import changing_link, confirm_person, forbid_api_token_callers, require_editable_view
 from zkdash.features.sharing.new_link import FORM_FIELDS, ShareForm, list_form_limits, read_share_form, render_form
 from zkdash.features.sharing.service import SHARING
 from zkdash.web.core import ZKDASH, forms
-from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.urls import url_for
 
@@ -36,7 +29,8 @@ async def show_form(request: web.Request) -> web.Response:
 
     is_ending = view.is_over(now_ms()) or view.expires_soon(now_ms())
     longest = list(list_lifetimes(request))[-1]
-    can_last_longer = now_ms() + get_lifetime_ms(request, longest) > view.expires_at
+    can_last_longer = get_expiry(request, longest) > view.expires_at
+    must_get_expiry = get_kept_expiry(request, view) != view.expires_at
     typed = {
         "of": "/",
         "kind": "team",
@@ -47,7 +41,7 @@ async def show_form(request: web.Request) -> web.Response:
         "pattern": ", ".join(scope.patterns),
         "znodes": "yes" if scope.paths else "",
         "paths": "\n".join(scope.paths),
-        "lasts": longest if is_ending and can_last_longer else "",
+        "lasts": longest if (is_ending and can_last_longer) or must_get_expiry else "",
     }
     return render_form(request, ShareForm(dict.fromkeys(FORM_FIELDS, "") | typed, edited=view))
 
@@ -66,7 +60,7 @@ async def save_view(request: web.Request) -> web.Response:
         title=form.title,
         contact=form.contact,
         team_scope=form.scope,
-        expires_at=now_ms() + get_lifetime_ms(request, lifetime) if lifetime else view.expires_at,
+        expires_at=get_expiry(request, lifetime) if lifetime else get_kept_expiry(request, view),
         limits=list_form_limits(request, form),
         # A cluster that its owner ticks is confirmed.
         removed_clusters=view.removed_clusters if form.typed["choose"] == "pattern" else NONE_REMOVED,
@@ -77,7 +71,7 @@ async def save_view(request: web.Request) -> web.Response:
     if not view.is_owned_by(person):
         await audit_link(request, "share-take-over", view, owner=view.made_by)
     changes = _list_changes(view, edited) + (["limit lifted"] if form.typed["lift"] else [])
-    await audit_link(request, "share-edit", edited, changed=", ".join(changes), until=format_utc(edited.expires_at))
+    await audit_link(request, "share-edit", edited, changed=", ".join(changes), until=format_expiry(edited.expires_at))
     return forms.redirect(url_for("/shares"), "view-edited")
 
 

@@ -13,17 +13,15 @@ from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import Person, Role
 from zkdash.access.sharing import MAX_LINKS_LISTED, LinkChanged, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
-from zkdash.common.clock import now_ms
-from zkdash.common.parsing import parse_duration_ms
-from zkdash.common.spans import MINUTE_MS, format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.entrance import audit_link
+from zkdash.features.sharing.lifetimes import format_expiry, get_expiry, get_kept_expiry, list_lifetimes
 from zkdash.features.sharing.link_states import LinkState, LinkStatus, find_link_states
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING
+from zkdash.store.access import NO_EXPIRY
 from zkdash.web.components.name_changes import NameChanges, read_cluster_to_confirm
 from zkdash.web.core import ZKDASH, forms
-from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.forms import InvalidFields, read_form
 from zkdash.web.core.page_address import is_page_visible
 from zkdash.web.core.permissions import PERSON, authorize_person, require_person, sign_in_required
@@ -34,8 +32,6 @@ from zkdash.web.core.urls import absolute_url, url_for
 from zkdash.web.core.visibility import visible_to
 
 ONLY_FOR_OWNER = "Only its owner can change this link, because it has their permissions. An admin can take it over."
-LIFETIMES_MS = parse_spans_ms("1h", "1d", "7d", "30d", "90d")
-_MINUTES_BY_UNIT = {"d": 24 * 60, "h": 60, "m": 1}
 STATUS_ORDER = {LinkStatus.BROKEN: -2, LinkStatus.EXPIRING: -1, LinkStatus.EXPIRED: 1, LinkStatus.REVOKED: 1}
 """Links that need attention come first, and those that have ended last."""
 
@@ -126,27 +122,12 @@ def changing_link(request: web.Request) -> Iterator[None]:
     request.app[ZKDASH].bus.publish(ACCESS_CHANGED)
 
 
-def list_lifetimes(request: web.Request) -> dict[str, str]:
-    """Return the labels of the lifetimes that the configuration allows, by their values in forms."""
-    longest_minutes = int(request.app[ZKDASH].config.sharing.longest_s // 60)
-    allowed = [name for name, lifetime_ms in LIFETIMES_MS.items() if lifetime_ms <= longest_minutes * MINUTE_MS]
-    if not allowed:
-        return {"1h": "the maximum"}
-    unit = next(unit for unit, minutes in _MINUTES_BY_UNIT.items() if longest_minutes % minutes == 0)
-    return format_spans([*allowed, f"{longest_minutes // _MINUTES_BY_UNIT[unit]}{unit}"])
-
-
-def get_lifetime_ms(request: web.Request, lifetime: str) -> int:
-    """Return the length of one of `list_lifetimes`."""
-    return min(parse_duration_ms(lifetime), round(request.app[ZKDASH].config.sharing.longest_s * 1000))
-
-
 def _list_extensions(request: web.Request, share: ShareLink) -> list[str]:
     """Return the lifetimes to which the user can extend a link."""
     if not share.is_owned_by(require_person(request)) or share.revoked_at is not None or share.is_preview:
         return []
-    remaining_ms = share.expires_at - now_ms()
-    return [lifetime for lifetime in list_lifetimes(request) if get_lifetime_ms(request, lifetime) > remaining_ms]
+    lifetimes = list_lifetimes(request, for_team_view=share.team_scope is not None)
+    return [lifetime for lifetime in lifetimes if get_expiry(request, lifetime) > share.expires_at]
 
 
 async def extend_link(request: web.Request) -> web.Response:
@@ -155,7 +136,7 @@ async def extend_link(request: web.Request) -> web.Response:
     lifetime = (await read_form(request, ("lasts",)))["lasts"]
     share = await _require_own_link(request, person)
 
-    lifetimes = list_lifetimes(request)
+    lifetimes = list_lifetimes(request, for_team_view=share.team_scope is not None)
     if lifetime not in lifetimes:
         raise InvalidFields({"lasts": f"The lifetime must be one of {', '.join(lifetimes)}."})
     if not share.is_owned_by(person):
@@ -163,13 +144,13 @@ async def extend_link(request: web.Request) -> web.Response:
     if share.revoked_at is not None or share.is_preview:
         raise web.HTTPConflict(text="Revoked links and previews can't be extended. Create a new link.")
 
-    expires_at = now_ms() + get_lifetime_ms(request, lifetime)
+    expires_at = get_expiry(request, lifetime)
     if expires_at <= share.expires_at:
-        raise web.HTTPConflict(text=f"This link is already valid until {format_utc(share.expires_at)}.")
+        raise web.HTTPConflict(text=f"This link is already valid until {format_expiry(share.expires_at)}.")
 
     with changing_link(request):
         await request.app[SHARING].links.extend(share.id, expires_at)
-    await audit_link(request, "share-extend", share, until=format_utc(expires_at))
+    await audit_link(request, "share-extend", share, until=format_expiry(expires_at))
     return forms.redirect(url_for("/shares"), "extended")
 
 
@@ -207,12 +188,15 @@ async def replace_url(request: web.Request) -> web.Response:
     title = share.title if await _may_see_title_and_url(request, share) else NO_PERMISSION
     await read_form(request, ())
 
+    expires_at = get_kept_expiry(request, share)
     with changing_link(request):
+        if expires_at != share.expires_at:
+            await request.app[SHARING].links.add_expiry(share, expires_at)
         token = await request.app[SHARING].links.replace_token(share, person)
     if not share.is_owned_by(person):
         await audit_link(request, "share-take-over", share, owner=share.made_by)
     await audit_link(request, "share-replace", share)
-    return render_new_url(request, url_for(f"/s/{token}"), title, share.expires_at, is_replaced=True)
+    return render_new_url(request, url_for(f"/s/{token}"), title, expires_at, is_replaced=True)
 
 
 def render_new_url(
@@ -226,7 +210,7 @@ def render_new_url(
         link=link,
         is_local_only=is_loopback(urlsplit(link).hostname or ""),
         share_title=title,
-        expires_at=expires_at,
+        expires_at=None if expires_at == NO_EXPIRY else expires_at,
         is_replaced=is_replaced,
     )
 

@@ -12,18 +12,24 @@ from yarl import URL
 
 from zkdash.access.link_limits import Limit
 from zkdash.access.permissions import Permissions, Person, Role, covers
-from zkdash.access.sharing import NewShareLink, ShareLink, TeamScope
+from zkdash.access.sharing import NewShareLink, ShareLink, TeamScope, to_expiry
 from zkdash.common.clock import now_ms
 from zkdash.common.filter_text import change_selector, has_cluster_filter, quote_words
 from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
+from zkdash.features.sharing.lifetimes import (
+    UNTIL_REVOKED,
+    format_expiry,
+    get_expiry,
+    get_kept_expiry,
+    get_lifetime_ms,
+    list_lifetimes,
+)
 from zkdash.features.sharing.links import (
     confirm_person,
     forbid_api_token_callers,
-    get_lifetime_ms,
-    list_lifetimes,
     render_new_url,
     require_editable_view,
 )
@@ -46,6 +52,7 @@ from zkdash.features.sharing.team_applications import find_team_applications
 from zkdash.features.sharing.team_scope_form import parse_team_scope
 from zkdash.features.sharing.team_views import find_wall_query
 from zkdash.features.timeline.address import spell_out_defaults
+from zkdash.store.access import NO_EXPIRY
 from zkdash.web.components.page_filter import is_text_of_label
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
@@ -87,7 +94,7 @@ class ShareForm:
 async def show_form(request: web.Request) -> web.Response:
     """GET /shares/new?of=&lasts=&unapplied= (text in the page's filters that its URL doesn't have)
 
-    A lifetime that isn't offered, such as `longest`, becomes the longest one.
+    A lifetime that isn't offered, such as `longest`, becomes the longest one that ends.
     """
     forbid_api_token_callers(request)
     query = Query(request, ("of", "lasts", "unapplied"))
@@ -198,16 +205,15 @@ def render_form(request: web.Request, form: ShareForm, template: str = "") -> we
     scope_problems: dict[str, str] = {}
     scope = _parse_scope(request, form.typed, scope_problems)
 
-    lifetimes = list_lifetimes(request)
-    lasts = form.typed["lasts"]
-    unchanged_expiry = form.edited.expires_at if form.edited else None
+    expires_at = _find_expiry(request, form)
     return render(
         request,
         template or ("sharing/view_edit.html" if form.edited else "sharing/link_new.html"),
         status=400 if form.problems else 200,
         form=form,
-        lifetimes=lifetimes,
-        expires_at=now_ms() + get_lifetime_ms(request, lasts) if lasts in lifetimes else unchanged_expiry,
+        lifetimes=list_lifetimes(request, for_team_view=True),
+        expires_at=expires_at,
+        lasts_until_revoked=expires_at == NO_EXPIRY,
         is_wall=form.page is not None and find_wall_query(form.typed["of"]) is not None,
         outage_id=_find_ongoing_outage(request, form.page),
         is_own=form.edited is None or form.edited.is_owned_by(person),
@@ -218,6 +224,13 @@ def render_form(request: web.Request, form: ShareForm, template: str = "") -> we
         scope_applications=find_team_applications(request.app[ZKDASH], permissions, scope),
         scope_problems=scope_problems,
     )
+
+
+def _find_expiry(request: web.Request, form: ShareForm) -> int | None:
+    """Return the `expires_at` that the link would get; None if the form has no valid lifetime."""
+    if form.typed["lasts"] in list_lifetimes(request, for_team_view=form.typed["kind"] == "team"):
+        return get_expiry(request, form.typed["lasts"])
+    return get_kept_expiry(request, form.edited) if form.edited else None
 
 
 def _find_ongoing_outage(request: web.Request, page: SharedPage | None) -> int | None:
@@ -231,7 +244,7 @@ async def show_summary(request: web.Request) -> web.Response:
     """POST /shares/summary (the form's fields): the sentence that says what readers will see. It changes nothing."""
     form = await read_share_form(request.clone(), request)
     form.problems = {}  # the form isn't finished yet
-    return render_form(request, form, "sharing/_summary.html")
+    return render_form(request, form, "sharing/_summary_update.html")
 
 
 async def create_link(request: web.Request) -> web.Response:
@@ -243,7 +256,7 @@ async def create_link(request: web.Request) -> web.Response:
         return render_form(request, form)
 
     path = await _store_link(request, draft, form.typed["kind"])
-    return render_new_url(request, path, draft.title, now_ms() + draft.lasts_ms)
+    return render_new_url(request, path, draft.title, to_expiry(now_ms(), draft.lasts_ms))
 
 
 async def preview_link(request: web.Request) -> web.Response:
@@ -261,7 +274,7 @@ async def preview_link(request: web.Request) -> web.Response:
         draft,
         title=f"Preview: {draft.title}",
         title_follows_outage=False,
-        lasts_ms=min(PREVIEW_LIFETIME_MS, draft.lasts_ms),
+        lasts_ms=min(PREVIEW_LIFETIME_MS, draft.lasts_ms or PREVIEW_LIFETIME_MS),
         is_preview=True,
     )
     raise web.HTTPSeeOther(await _store_link(request, preview, "preview"))
@@ -298,9 +311,12 @@ async def read_share_form(unread_request: web.Request, request: web.Request) -> 
 
 def _check_options(request: web.Request, form: ShareForm) -> None:
     """Add the errors of the lifetime, the kind and the password to the form."""
-    lifetimes = list_lifetimes(request)
+    is_team_view = form.typed["kind"] == "team"
+    lifetimes = list_lifetimes(request, for_team_view=is_team_view)
     keeps_expiry = form.edited is not None and not form.typed["lasts"]
-    if form.typed["lasts"] not in lifetimes and not keeps_expiry:
+    if form.typed["lasts"] == UNTIL_REVOKED and not is_team_view:
+        form.problems["lasts"] = "Only a team view can last until it's revoked. Choose another lifetime."
+    elif form.typed["lasts"] not in lifetimes and not keeps_expiry:
         form.problems["lasts"] = f"The lifetime must be one of {', '.join(lifetimes)}."
     if form.typed["kind"] not in KINDS:
         form.problems["kind"] = "Choose a team view, this page or a snapshot."
@@ -379,7 +395,13 @@ async def _store_link(request: web.Request, draft: NewShareLink, kind: str) -> s
     """Create the link and record that in the audit log. Returns its URL without the host."""
     share_id, token = await request.app[SHARING].links.make(draft, require_person(request))
     shown = draft.address if draft.team_scope is None else draft.team_scope.to_address()
+    until = format_expiry(to_expiry(now_ms(), draft.lasts_ms))
     await write_audit_entry(
-        request, "share-create", f"share {share_id}: {draft.title}", of=shown[:MAX_AUDIT_TEXT_LENGTH], kind=kind
+        request,
+        "share-create",
+        f"share {share_id}: {draft.title}",
+        of=shown[:MAX_AUDIT_TEXT_LENGTH],
+        kind=kind,
+        until=until,
     )
     return url_for(f"/s/{token}")

@@ -16,8 +16,9 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
+from zkdash.access.audit import AuditEntry, add_entry
 from zkdash.access.permissions import Person
-from zkdash.access.sharing import ShareLink, ShareLinks
+from zkdash.access.sharing import LinkChanged, ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.alerts.topics import INCIDENT_CHANGED
@@ -25,6 +26,7 @@ from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache, Wakeup, Work
 from zkdash.ensemble.topics import VERDICT_CHANGED
+from zkdash.features.sharing.lifetimes import find_reason_to_expire, format_expiry
 from zkdash.features.sharing.old_snapshots import redact_snapshot
 from zkdash.features.sharing.owners import find_current_grants, find_last_grants, require_link_permissions
 from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_title, find_shared_page, render_content
@@ -32,6 +34,7 @@ from zkdash.status.topics import OUTAGES_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
+from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.failures import to_failure
 from zkdash.web.core.reader import find_routes_of_clusters
@@ -98,7 +101,22 @@ class Sharing(SitePart):
         while True:
             with suppress(StoreUnavailable):
                 await self.links.record_owner_grants(partial(find_current_grants, self._dashboard))
+                await self.add_due_expiries()
             await self._access_changes.sleep(RECORD_INTERVAL_S)
+
+    async def add_due_expiries(self) -> None:
+        """Give the longest lifetime to the views that may no longer last until they're revoked."""
+        for view in await self.links.list_views_without_expiry():
+            if reason := find_reason_to_expire(self._dashboard, view):
+                with suppress(LinkChanged):  # the next round decides again
+                    await self._add_expiry(view, reason)
+
+    async def _add_expiry(self, view: ShareLink, reason: str) -> None:
+        expires_at = now_ms() + self._dashboard.config.sharing.longest_ms
+        await self.links.add_expiry(view, expires_at)
+        shown = view.shown_address[:MAX_AUDIT_TEXT_LENGTH]
+        details = {"changed": "expiry", "until": format_expiry(expires_at), "reason": reason, "of": shown}
+        await self._dashboard.store.write(add_entry, AuditEntry("share-edit", view.audit_name, details=details))
 
     async def stop(self) -> None:
         await super().stop()

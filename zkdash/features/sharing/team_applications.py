@@ -1,57 +1,62 @@
-"""Which applications the readers of a team view will get, for the sentence in the Share form."""
+"""Which applications the readers of a team view will get, and which paths would add the others, for the Share form."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from zkdash.access.permissions import Permissions, Role, restrict_to_team_view
+from zkdash.access.permissions import Permissions, Role
 from zkdash.access.sharing import TeamScope
 from zkdash.apps.application import Application
-from zkdash.web.components.applications import visible_applications
+from zkdash.common.paths import is_within, keep_outermost
+from zkdash.common.team_paths import find_common_ancestor
 from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper import paths
 
-NO_LINK_YET = 0
+
+class Offer(NamedTuple):
+    """An application, with the paths that a view lacks for it."""
+
+    title: str
+    paths: tuple[str, ...]
 
 
 class TeamApplications(NamedTuple):
     included_titles: list[str]
-    missing_root_by_title: dict[str, str]
-    """Applications of which readers get some znodes, but not the page, with the path that would include it."""
+    offers: list[Offer]
 
 
 def find_team_applications(dashboard: Dashboard, permissions: Permissions, scope: TeamScope) -> TeamApplications:
     """Return the applications that are known now. `permissions` are the creator's. It sends no requests."""
-    if not scope.paths:
-        return TeamApplications([], {})
-
     creator = Visible(dashboard, permissions.at_least(Role.OPERATOR))
-    clusters = scope.list_clusters(creator.clusters.identities())
-    reader = Visible(dashboard, restrict_to_team_view(creator.permissions, NO_LINK_YET, clusters, scope.paths))
-
     included_titles = set()
-    missing_root_by_title = {}
-    for cluster in reader.clusters.names():
-        included = list(_list_applications(reader, cluster))
-        included_titles |= {application.type.title for application in included}
-        for application in _list_applications(creator, cluster):
-            if application not in included and _has_shared_znodes(application, scope):
-                missing_root_by_title[application.type.title] = application.root
-    return TeamApplications(sorted(included_titles), missing_root_by_title)
+    offers = set()
+    for cluster in filter(creator.permissions.sees_cluster, scope.list_clusters(creator.clusters.identities())):
+        for status in dashboard.apps.latest(cluster).statuses:
+            title = status.application.type.title
+            for needed in _list_shareable_parts(status.application, creator.permissions, cluster):
+                missing = tuple(path for path in needed if not any(is_within(path, root) for root in scope.paths))
+                if missing:
+                    offers.add(Offer(title, missing))
+                else:
+                    included_titles.add(title)
+    return TeamApplications(sorted(included_titles), sorted(offers))
 
 
-def _list_applications(visible: Visible, name: str) -> Iterator[Application]:
-    cluster = visible.clusters.get(name)
-    if cluster is not None:
-        for status in visible_applications(visible.unfiltered.apps.latest(name), cluster).statuses:
-            yield status.application
-
-
-def _has_shared_znodes(application: Application, scope: TeamScope) -> bool:
-    return any(
-        place.contains(path) or paths.is_within(place.path, path)
-        for place in application.places
-        for path in scope.paths
-    )
+def _list_shareable_parts(application: Application, creator: Permissions, cluster: str) -> Iterator[tuple[str, ...]]:
+    """Yield the paths that a team needs for an application, or for each of its unrelated parts."""
+    if application.type.together:
+        # The locks of two teams have only / in common, which would share everything.
+        places_by_top_level = defaultdict(list)
+        for place in application.places:
+            if creator.sees(cluster, place.path):
+                places_by_top_level[place.path.split("/")[1]].append(place.path)
+        for places in places_by_top_level.values():
+            ancestor = find_common_ancestor(places)
+            yield (ancestor,) if creator.sees(cluster, ancestor) else keep_outermost(places)
+    elif creator.sees(cluster, application.home):
+        needed = [application.home]
+        if application.root == "/":
+            needed += [path for place in application.places for path in place.paths_to_watch]
+        yield keep_outermost(path for path in needed if creator.sees(cluster, path))

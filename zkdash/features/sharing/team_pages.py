@@ -68,7 +68,7 @@ async def _serve(request: web.Request, share: ShareLink) -> web.StreamResponse:
         is_opened_by_person = "text/html" in request.headers.get("Accept", "")
         return _reload_if_partial(request, entrance.render_password_form(status=200 if is_opened_by_person else 403))
 
-    view = views.open(request, share)
+    view = views.open(request, share, permissions)
     if view.wall_query is not None and not request.match_info.get("page") and not request.query:
         raise web.HTTPSeeOther(f"{request.rel_url}?{urlencode(view.wall_query)}")
 

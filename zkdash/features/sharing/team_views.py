@@ -22,6 +22,7 @@ from zkdash.access.throttle import RateLimit
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.paths import keep_outermost
 from zkdash.common.tasks import Wakeup, Work, later
 from zkdash.features.sharing.owners import list_shown_clusters, require_link_permissions
 from zkdash.features.sharing.pages import NotShared
@@ -131,8 +132,8 @@ class TeamViews(SitePart):
             return []
         return list_shown_clusters(self._dashboard, share)
 
-    def open(self, request: web.Request, share: ShareLink) -> TeamView:
-        """Return the view of a working link, whose token is in the request's URL."""
+    def open(self, request: web.Request, share: ShareLink, permissions: Permissions) -> TeamView:
+        """Return the view of a working link, whose token is in the request's URL. `permissions` are its readers'."""
         token = request.match_info["token"]
         in_use = self._in_use_by_token.setdefault(token, _LinkInUse(share))
         in_use.requested_at = time.monotonic()
@@ -140,10 +141,11 @@ class TeamViews(SitePart):
             token=token,
             title=share.title,
             shared_by=share.made_by,
-            expires_at=None if share.is_declared else share.expires_at,
+            expires_at=None if share.lasts_until_revoked else share.expires_at,
             routes=WALL_ROUTES if share.team_scope is None else _list_routes(request, share.team_scope),
             cluster_reads=in_use.cluster_reads,
             wall_query=find_wall_query(share.address),
+            paths=_list_shown_paths(permissions),
             contact=share.contact,
             expires_soon=share.expires_soon(now_ms()),
         )
@@ -186,6 +188,11 @@ def _identify_revision(share: ShareLink) -> int:
     """
     frame = share.token_hash, share.title, share.contact, share.made_by, share.expires_at, share.expires_soon(now_ms())
     return int.from_bytes(hashlib.sha256(repr(frame).encode()).digest()[:16])
+
+
+def _list_shown_paths(permissions: Permissions) -> tuple[str, ...]:
+    """These may be fewer than the view lists, if its owner may not share them all."""
+    return keep_outermost(path for grant in permissions.grants if not grant.is_denial for path in grant.paths)
 
 
 def _list_routes(request: web.Request, scope: TeamScope) -> frozenset[str]:

@@ -49,6 +49,8 @@ class TeamView:
     cluster_reads: RateLimit
     wall_query: Mapping[str, str] | None = None
     """If it has only a wall screen: the parameters of that page, which its readers can't change."""
+    paths: tuple[str, ...] = ()
+    """The roots of the subtrees that its readers see."""
     contact: str = ""
     expires_soon: bool = False
 

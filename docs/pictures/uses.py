@@ -54,7 +54,7 @@ def main() -> None:
         page.get_by_role("button", name="Lose the quorum").click()
         expect(page.locator("#cluster-orders[data-state=LOST]")).to_be_visible(timeout=PATIENCE_MS)
         page.wait_for_timeout(SETTLED_MS)
-        team_view_url = page.get_by_role("link", name="Team view").get_attribute("href")
+        team_view_url = page.get_by_role("link", name="Shop team's view").get_attribute("href")
         page.goto(f"{url}/alerts/deliveries")
         page.locator(".delivery__toggle").first.click()
         delivery_path = page.get_by_role("link", name="All details").get_attribute("href")

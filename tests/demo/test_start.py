@@ -59,4 +59,4 @@ async def test_url_is_printed_although_a_figure_never_arrives(monkeypatch) -> No
     (complete,) = first_page.FirstPage(site, mailbox, {"orders": {}}).background()
     await complete()
 
-    mailbox.mark_ready.assert_called_once_with("s/token")
+    mailbox.mark_ready.assert_called_once_with({"Shop team": "s/token", "Kafka team": "s/token"})

@@ -56,11 +56,11 @@ class Scene(Mailbox):
         self.now = 0.0
         self.progress: list[str] = []
         self.notes: list[str] = []
-        self.processes = {"search": Process(), "client": Process()}
+        self.processes = {"search": Process(), "client": Process(), "brokers": Process()}
         self.processes |= {"1": Process(1, "leader"), "2": Process(2), "3": Process(3)}
 
-        search, client, *members = cast(list[Any], list(self.processes.values()))
-        servers = stage.Stage([search] if is_small else members, search, client, lambda: "127.0.0.1:2")
+        search, client, brokers, *members = cast(list[Any], list(self.processes.values()))
+        servers = stage.Stage([search] if is_small else members, search, client, brokers, lambda: "127.0.0.1:2")
         state = DemoState(is_small=is_small, sample_history_until=0)
         self.director = Director(servers, self, state, self._publish_note, clock=lambda: self.now)
 

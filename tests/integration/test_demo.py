@@ -100,13 +100,15 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
     assert_sample_history_is_explained(port)
     block_until(lambda: "4lw.commands.whitelist" in page(port, "/clusters/checkout-staging/clients"), "a stock server")
 
+    assert_kafkas_trouble_is_only_its_teams(port, output)
+
     press(port, "follower", until="The other two servers still have a quorum")
     follower = re.search(r"(server\.\d) of Orders prod is stopped", page(port, "/demo"))[1]
     block_until(lambda: f"{follower} refusing connections" in page(port, "/"), "a chip with the server's ID")
     assert re.search(rf'title="{follower} \(127\.0\.0\.1:\d+\) is down"', request(port, "GET", "/").text)
     assert f"{follower} (127.0.0.1:" in page(port, "/clusters/orders/charts")
     assert "server." not in request(port, "GET", "/api/v1/clusters/orders/ensemble").json()["sentence"]
-    wait_until(lambda: "hook received" in output.read_text(), 30 + patience_s(), "the warning, which waits for 30 s")
+    wait_until(lambda: "(to platform)" in output.read_text(), 30 + patience_s(), "the warning, which waits for 30 s")
 
     press(port, "quorum", until="so it has no quorum")
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
@@ -186,7 +188,7 @@ def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path]
 def assert_first_page_is_complete(port: int) -> None:
     overview = request(port, "GET", "/").text
     assert 'aria-label="unknown"' not in overview
-    assert [text for text in ("Kafka", "SolrCloud", "</a> in 24 h", "Team view") if text not in overview] == []
+    assert [text for text in ("Kafka", "SolrCloud", "</a> in 24 h", "Kafka team's view") if text not in overview] == []
 
 
 def assert_sample_history_is_explained(port: int) -> None:
@@ -205,6 +207,23 @@ def assert_sample_history_is_explained(port: int) -> None:
     assert_forecast_has_a_date(port)
 
 
+def find_team_view(port: int, team: str) -> str:
+    return urlsplit(re.search(f'href="([^"]+)" target="_blank">{team}', request(port, "GET", "/demo").text)[1]).path
+
+
+def assert_kafkas_trouble_is_only_its_teams(port: int, output: Path) -> None:
+    def shows_kafkas_problem(team: str) -> bool:
+        return "offline" in page(port, f"{find_team_view(port, team)}/").partition("Recent activity")[0]
+
+    press(port, "brokers", until="Two Kafka brokers")
+    wait_until(lambda: "(to kafka-team)" in output.read_text(), 60 + patience_s(), "the alert, which waits for 30 s")
+    assert (shows_kafkas_problem("Kafka team"), shows_kafkas_problem("Shop team")) == (True, False)
+
+    press(port, "undo", until="Break something")
+    wait_until(lambda: output.read_text().count("(to kafka-team)") > 1, 60 + patience_s(), "Kafka's recovery")
+    assert not re.search(r"\(to (platform|shop-team)\)", output.read_text())
+
+
 def assert_forecast_has_a_date(port: int) -> None:
     block_until(lambda: "will reach 500" in page(port, "/next"), "the forecast of a full disk")
 
@@ -219,11 +238,12 @@ def assert_links_of_panel_work(port: int) -> None:
 
 def assert_panel_is_only_for_the_visitor(port: int) -> None:
     overview = request(port, "GET", "/").text
-    assert re.findall(r'name="change" value="([^"]+)"', overview) == ["server", "frozen-server", "client", "undo"]
+    changes = re.findall(r'name="change" value="([^"]+)"', overview)
+    assert changes == ["server", "frozen-server", "brokers", "client", "undo"]
     assert post(port, "/demo", change="quorum").status == 400
     assert post(port, "/demo", change="server", origin="http://other.example").status == 403
 
-    team_view = urlsplit(re.search(r'href="([^"]+)" target="_blank">Team view', overview)[1]).path.rstrip("/")
+    team_view = find_team_view(port, "Shop team")
     assert request(port, "GET", f"{team_view}/demo").status == 404
     assert post(port, f"{team_view}/demo", change="server").status in (404, 405)
 

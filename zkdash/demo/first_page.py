@@ -10,10 +10,10 @@ from dataclasses import replace
 from zkdash.access.permissions import ANONYMOUS
 from zkdash.access.sharing import NewShareLink, TeamScope
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import Work
 from zkdash.demo.mailbox import POLL_INTERVAL_S, Mailbox
 from zkdash.demo.measuring import Measurements
+from zkdash.demo.teams import TEAMS
 from zkdash.features.notes.audiences import fingerprint_access
 from zkdash.features.overview.board import BOARD
 from zkdash.features.sharing.service import SHARING
@@ -25,12 +25,6 @@ from zkdash.web.core import SitePart
 from zkdash.web.site import Site
 
 SAMPLE_NOTE = {"by": "Demo", "text": "Sample history: the demo made this up, and the servers' states during it."}
-TEAM_VIEW = NewShareLink(
-    title="Shop team (sample data)",
-    address="",
-    lasts_ms=30 * DAY_MS,
-    team_scope=TeamScope(clusters=("orders", "payments", "inventory", "shipping"), paths=("/",)),
-)
 FIGURES_TIMEOUT_S = 120.0
 """Well below the time after which the demo gives up on its zkdash."""
 _MAX_SAMPLE_OUTAGES = 100
@@ -38,7 +32,7 @@ _RETRY_DELAY_S = 0.5
 
 
 class FirstPage(SitePart):
-    """Reads at once what the overview shows, adds the sample notes and the team view, and then tells the mailbox."""
+    """Reads at once what the overview shows, adds the sample notes and the team views, and then tells the mailbox."""
 
     def __init__(self, site: Site, mailbox: Mailbox, measurements: Measurements) -> None:
         super().__init__(site.dashboard)
@@ -54,8 +48,17 @@ class FirstPage(SitePart):
     async def _complete(self) -> None:
         await asyncio.gather(self._show_sample_history(), self._show_figures())
         self._show_measured_request_rates()
-        _, token = await self._links.make(TEAM_VIEW, ANONYMOUS)
-        await asyncio.to_thread(self._mailbox.mark_ready, f"s/{token}")
+        await asyncio.to_thread(self._mailbox.mark_ready, await self._create_team_views())
+
+    async def _create_team_views(self) -> dict[str, str]:
+        """Return their paths by the teams' titles."""
+        path_by_team = {}
+        for team in TEAMS:
+            scope = TeamScope(clusters=team.clusters, paths=team.paths)
+            view = NewShareLink(f"{team.title} (sample data)", address="", lasts_ms=None, team_scope=scope)
+            _, token = await self._links.make(view, ANONYMOUS)
+            path_by_team[team.title] = f"s/{token}"
+        return path_by_team
 
     async def _show_figures(self) -> None:
         with contextlib.suppress(TimeoutError):  # the pages work without them, and fill them in later

@@ -6,7 +6,7 @@ All calls block.
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from zkdash.demo.measuring import Measurement, Measurements
@@ -23,7 +23,7 @@ class DemoState:
 
     is_small: bool
     sample_history_until: int
-    team_view_url: str = ""
+    view_url_by_team: dict[str, str] = field(default_factory=dict)
     trouble_key: str = ""
     description: str = ""
     progress: str = ""
@@ -55,12 +55,12 @@ class Mailbox:
             measurements[cluster] = {address: Measurement(**fields) for address, fields in servers.items()}
         return measurements
 
-    def mark_ready(self, team_view_path: str) -> None:
-        """Say that zkdash's first page is complete, and where its team view is."""
-        _write_at_once(self._ready_file, team_view_path)
+    def mark_ready(self, view_path_by_team: dict[str, str]) -> None:
+        """Say that zkdash's first page is complete, and where its team views are."""
+        _write_at_once(self._ready_file, view_path_by_team)
 
-    def find_team_view(self) -> str | None:
-        """Return the team view's path; None until zkdash is ready."""
+    def find_team_views(self) -> dict[str, str] | None:
+        """Return the path of each team's view; None until zkdash is ready."""
         return json.loads(self._ready_file.read_bytes()) if self._ready_file.exists() else None
 
     def write_state(self, state: DemoState) -> None:
@@ -84,7 +84,7 @@ class Mailbox:
         (self._requests_folder / request).unlink()
 
 
-def _write_at_once(file: Path, content: DemoState | Measurements | str) -> None:
+def _write_at_once(file: Path, content: DemoState | Measurements | dict[str, str]) -> None:
     draft = file.with_suffix(".draft")
     draft.write_text(json.dumps(content, default=asdict), encoding="ascii")
     draft.replace(file)

@@ -44,6 +44,7 @@ from zkdash.demo.sample_disk import DISK_LIMIT_MIB, FILLING_CLUSTER, fill_disk
 from zkdash.demo.servers import START_TIMEOUT_S, STOCK_WHITELIST, Ensemble, PortTaken, ZooKeeperServer
 from zkdash.demo.stage import Stage
 from zkdash.demo.teammate import Teammate
+from zkdash.demo.teams import TEAMS
 from zkdash.demo.troubles import FROZEN_CLIENTS_ZNODE
 
 DEFAULT_PORT = 2180
@@ -116,7 +117,8 @@ class HookReceiver(BaseHTTPRequestHandler):
 
         hook = json.loads(body)
         data = hook.get("data", {})
-        print_event(f"hook received: {hook.get('type')}: {data.get('cluster') or data.get('title')}")
+        receiver = self.path.rpartition("/")[2]
+        print_event(f"hook received: {hook.get('type')}: {data.get('cluster') or data.get('title')} (to {receiver})")
 
     def log_message(self, format: str, *args: object) -> None:
         """Suppress the request log, because the webhook itself is printed."""
@@ -165,6 +167,7 @@ class Demo:
             stack.callback(server.kill)
 
         self.mailbox = Mailbox(self.folder)
+        self.brokers = sample_data.StoppableSessions()
         self.zkdash_process: subprocess.Popen[bytes] | None = None
 
     def _plan_clusters(self) -> dict[str, Cluster]:
@@ -199,9 +202,9 @@ class Demo:
         teammate = Teammate(url)
         stage = self._build_stage(teammate)
         with waiting_for("zkdash to read all clusters"):
-            path = wait_until(self._find_team_view, START_TIMEOUT_S, "its first page", max_interval_s=POLL_INTERVAL_S)
+            paths = wait_until(self._find_team_views, START_TIMEOUT_S, "its first page", max_interval_s=POLL_INTERVAL_S)
             sample_data.start_rollout(self.clusters["orders"].hosts)  # only now, because zkdash has to see it
-        state = replace(state, team_view_url=url + path)
+        state = replace(state, view_url_by_team={team: url + path for team, path in paths.items()})
         director = Director(stage, self.mailbox, state, partial(teammate.publish_note, "orders"))
 
         print_line(f"\n  open  {url}\n")
@@ -223,7 +226,7 @@ class Demo:
         client = FreezingClient(payments.ensemble.servers[0].client_port, payments.path + FROZEN_CLIENTS_ZNODE)
         client.start()
         find_connected_address = partial(teammate.find_connected_server, "orders")
-        return Stage(self.orders_ensemble.servers, self.search_server, client, find_connected_address)
+        return Stage(self.orders_ensemble.servers, self.search_server, client, self.brokers, find_connected_address)
 
     def _fill_clusters(self) -> Measurements:
         """Give each cluster its znodes and clients as soon as it serves, and return the numbers of its servers."""
@@ -232,7 +235,7 @@ class Demo:
         fill_by_cluster: dict[str, Callable[[str], None]] = {}
         for service in sorted(sample_data.SERVICES, key=lambda service: service.requests_per_s):
             fill_by_cluster[service.name] = partial(sample_data.run_service, service=service)
-        fill_by_cluster |= {"search": self._fill_search, "orders": _fill_orders}
+        fill_by_cluster |= {"search": self._fill_search, "orders": self._fill_orders}
 
         meter = Meter()
         ensembles = [self.clusters[name].ensemble for name in fill_by_cluster]
@@ -263,8 +266,20 @@ class Demo:
         sample_data.create_and_delete_synonyms(hosts, SEEDING_SESSION_TIMEOUT_S)
         shutil.copytree(self.search_server.data_folder, self.folder / "search-backup")
 
-        _start_sessions("search", hosts)
+        sample_data.start_renewing_ephemerals(_connect_sessions("search", hosts))
         sample_data.start_traffic(hosts, list(collections), "/index/generation")
+
+    def _fill_orders(self, hosts: str) -> None:
+        client = sample_data.connect(hosts, SEEDING_SESSION_TIMEOUT_S)
+        znodes = sample_data.build_orders_znodes()
+        sample_data.create_znodes(client, znodes)
+        sample_data.create_unusual_znodes(client)
+
+        sample_data.queue_for_lock(hosts)
+        sessions = _connect_sessions("orders", hosts)
+        sample_data.start_renewing_ephemerals(sessions)
+        self.brokers.sessions = sessions[:2]  # with the controller, and both replicas of some partitions
+        sample_data.start_traffic(hosts, list(znodes), "/apps/shop/last-order", requests_per_s=80)
 
     def _start_hook_receiver(self) -> str:
         """Start the receiver, and return its URL."""
@@ -281,6 +296,7 @@ class Demo:
             timeout=SESSION_TIMEOUT_S,
             clusters="\n".join(sections),
             hook=hook_url,
+            teams="\n".join(team.to_section(hook_url) for team in TEAMS),
             disk_limit=DISK_LIMIT_MIB,
         )
         (self.folder / "zkdash.conf").write_text(text)
@@ -296,29 +312,17 @@ class Demo:
             )
         self.cleanup_stack.callback(stop_process, self.zkdash_process, deadline_s=5.0)
 
-    def _find_team_view(self) -> str | None:
-        """Return the team view's path once zkdash is ready. Raises StartError if it has ended."""
+    def _find_team_views(self) -> dict[str, str] | None:
+        """Return the team views' paths once zkdash is ready. Raises StartError if it has ended."""
         if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
             log = (self.folder / "zkdash.log").read_text(errors="replace")
             last_line = log.splitlines()[-1] if log else "it printed nothing"
             raise StartError(f"the demo's zkdash exited: {last_line}")
-        return self.mailbox.find_team_view()
+        return self.mailbox.find_team_views()
 
 
-def _fill_orders(hosts: str) -> None:
-    client = sample_data.connect(hosts, SEEDING_SESSION_TIMEOUT_S)
-    znodes = sample_data.build_orders_znodes()
-    sample_data.create_znodes(client, znodes)
-    sample_data.create_unusual_znodes(client)
-
-    sample_data.queue_for_lock(hosts)
-    _start_sessions("orders", hosts)
-    sample_data.start_traffic(hosts, list(znodes), "/apps/shop/last-order", requests_per_s=80)
-
-
-def _start_sessions(cluster: str, hosts: str) -> None:
-    trees = sample_data.list_ephemerals_by_session(cluster)
-    sample_data.start_renewing_ephemerals([(sample_data.connect(hosts), tree) for tree in trees])
+def _connect_sessions(cluster: str, hosts: str) -> list[sample_data.Session]:
+    return [(sample_data.connect(hosts), tree) for tree in sample_data.list_ephemerals_by_session(cluster)]
 
 
 def _choose_port(preferred: int) -> int:

@@ -39,6 +39,8 @@ ROLLOUT_DELAY_S = 4.0
 """Long enough for zkdash to begin recording."""
 ROLLOUT_INTERVAL_S = 45.0
 Tree = Mapping[str, bytes]
+Session = tuple[KazooClient, Tree]
+"""A client and its ephemeral znodes."""
 _ZNODES = yaml.safe_load(Path(__file__).with_name("sample_data.yaml").read_text(encoding="utf-8"))
 
 
@@ -231,7 +233,7 @@ def create_missing_ephemerals(client: KazooClient, tree: Tree) -> None:
             return
 
 
-def start_renewing_ephemerals(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
+def start_renewing_ephemerals(sessions: Sequence[Session]) -> None:
     """Register sessions now, and again whenever their znodes are gone, as real brokers do, until the process ends.
 
     Once after an outage isn't enough: the znodes of an old session remain until the servers expire it.
@@ -248,6 +250,21 @@ def start_renewing_ephemerals(sessions: Sequence[tuple[KazooClient, Tree]]) -> N
                 create_missing_ephemerals(client, tree)
 
     threading.Thread(target=register, name="registrations", daemon=True).start()
+
+
+class StoppableSessions:
+    """Sessions that can end as if their processes had. `start_renewing_ephemerals` registers them again afterwards."""
+
+    def __init__(self) -> None:
+        self.sessions: Sequence[Session] = ()
+
+    def kill(self) -> None:
+        for client, _tree in self.sessions:
+            client.stop()
+
+    def launch(self) -> None:
+        for client, _tree in self.sessions:
+            client.start(timeout=START_TIMEOUT_S)
 
 
 def start_traffic(hosts: str, paths: Sequence[str], counter_path: str, requests_per_s: int = REQUESTS_PER_S) -> None:

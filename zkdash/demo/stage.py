@@ -1,4 +1,4 @@
-"""Cause troubles on the demo's own servers and client, and undo them. All calls block."""
+"""Cause troubles on the demo's own servers and clients, and undo them. All calls block."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from zkdash.common.words import listed
 from zkdash.demo import troubles
 from zkdash.demo.freezing_client import FreezingClient
 from zkdash.demo.output import waiting_for
+from zkdash.demo.sample_data import StoppableSessions
 from zkdash.demo.servers import ZooKeeperServer
 from zkdash.demo.troubles import Trouble
 
@@ -25,11 +26,14 @@ class Stage:
         orders_servers: Sequence[ZooKeeperServer],
         search_server: ZooKeeperServer,
         client: FreezingClient,
+        brokers: StoppableSessions,
         find_connected_address: Callable[[], str | None],
     ) -> None:
         self._orders_servers = orders_servers
         self._search_server = search_server
         self._client = client
+        self._brokers = brokers
+        self._are_brokers_stopped = False
         self._find_connected_address = find_connected_address
         self._failed_servers: list[ZooKeeperServer] = []
 
@@ -38,6 +42,11 @@ class Stage:
         if trouble is troubles.FROZEN_CLIENT:
             report("Freezing the client")
             self._client.freeze()
+            return trouble.description
+        if trouble is troubles.STOPPED_BROKERS:
+            report("Stopping the brokers")
+            self._brokers.kill()
+            self._are_brokers_stopped = True
             return trouble.description
 
         servers = self._choose_servers(trouble)
@@ -54,8 +63,11 @@ class Stage:
         return trouble.description.format(servers=listed(map(_name, self._failed_servers)))
 
     def undo(self, report: ReportProgress) -> None:
-        """Let the client go on, and wait until all servers are serving again."""
+        """Let the clients go on, and wait until all servers are serving again."""
         self._client.thaw()
+        if self._are_brokers_stopped:
+            self._brokers.launch()
+            self._are_brokers_stopped = False
         if self._failed_servers:
             report(f"Bringing back {listed(map(_name, self._failed_servers))}")
         for server in self._failed_servers:

@@ -68,6 +68,13 @@ FROZEN_CLIENT = Trouble(
     ),
     is_in_team_view=False,
 )
+STOPPED_BROKERS = Trouble(
+    key="brokers",
+    button="Stop Kafka brokers",
+    description="Two Kafka brokers of Orders prod are stopped. Only the Kafka team is notified, after 30 s.",
+    duration_s=120,
+    links=(OVERVIEW, Link("Kafka", "/clusters/orders/apps/kafka"), MESSAGES),
+)
 FROZEN_MEMBER = Trouble(
     key="frozen-member",
     description="{servers} of Orders prod is frozen. zkdash was connected to it.",
@@ -97,7 +104,7 @@ FROZEN_ONLY_SERVER = Trouble(
     links=(OVERVIEW, TIMELINE, MESSAGES, STATUS_PAGE),
 )
 
-SCRIPT = (LOST_QUORUM, STOPPED_FOLLOWER, FROZEN_CLIENT, STOPPED_SEARCH, FROZEN_MEMBER)
+SCRIPT = (LOST_QUORUM, STOPPED_BROKERS, STOPPED_FOLLOWER, FROZEN_CLIENT, STOPPED_SEARCH, FROZEN_MEMBER)
 """What the demo plays by itself, in this order. The panel's buttons have it, too."""
-SMALL_SCRIPT = (STOPPED_ONLY_SERVER, FROZEN_ONLY_SERVER, FROZEN_CLIENT)
+SMALL_SCRIPT = (STOPPED_ONLY_SERVER, FROZEN_ONLY_SERVER, STOPPED_BROKERS, FROZEN_CLIENT)
 TROUBLE_BY_KEY = {trouble.key: trouble for trouble in (*SCRIPT, *SMALL_SCRIPT)}

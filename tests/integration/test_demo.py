@@ -213,7 +213,7 @@ def find_team_view(port: int, team: str) -> str:
 
 def assert_kafkas_trouble_is_only_its_teams(port: int, output: Path) -> None:
     def shows_kafkas_problem(team: str) -> bool:
-        return "offline" in page(port, f"{find_team_view(port, team)}/").partition("Recent activity")[0]
+        return "problem" in page(port, f"{find_team_view(port, team)}/clusters/orders")
 
     press(port, "brokers", until="Two Kafka brokers")
     wait_until(lambda: "(to kafka-team)" in output.read_text(), 60 + patience_s(), "the alert, which waits for 30 s")

@@ -30,17 +30,23 @@ class TeamApplications(NamedTuple):
 def find_team_applications(dashboard: Dashboard, permissions: Permissions, scope: TeamScope) -> TeamApplications:
     """Return the applications that are known now. `permissions` are the creator's. It sends no requests."""
     creator = Visible(dashboard, permissions.at_least(Role.OPERATOR))
+
+    def is_shared(path: str) -> bool:
+        return any(is_within(path, root) for root in scope.paths)
+
     included_titles = set()
     offers = set()
     for cluster in filter(creator.permissions.sees_cluster, scope.list_clusters(creator.clusters.identities())):
         for status in dashboard.apps.latest(cluster).statuses:
             title = status.application.type.title
             for needed in _list_shareable_parts(status.application, creator.permissions, cluster):
-                missing = tuple(path for path in needed if not any(is_within(path, root) for root in scope.paths))
-                if missing:
-                    offers.add(Offer(title, missing))
-                else:
+                missing = tuple(path for path in needed if not is_shared(path))
+                if not missing:
                     included_titles.add(title)
+                elif not status.application.type.together and status.model and status.model.within(is_shared):
+                    included_titles.add(f"{title} (in part)")  # adding it would share the other teams' services
+                else:
+                    offers.add(Offer(title, missing))
     return TeamApplications(sorted(included_titles), sorted(offers))
 
 
@@ -56,7 +62,5 @@ def _list_shareable_parts(application: Application, creator: Permissions, cluste
             ancestor = find_common_ancestor(places)
             yield (ancestor,) if creator.sees(cluster, ancestor) else keep_outermost(places)
     elif creator.sees(cluster, application.home):
-        needed = [application.home]
-        if application.root == "/":
-            needed += [path for place in application.places for path in place.paths_to_watch]
+        needed = (application.home, *application.paths_of_page)
         yield keep_outermost(path for path in needed if creator.sees(cluster, path))

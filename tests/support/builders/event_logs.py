@@ -12,6 +12,8 @@ from zkdash.alerts.silences import create_silence
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, to_phrases
+from zkdash.common.team_paths import to_stored_paths
+from zkdash.rules.catalog import is_about_data
 from zkdash.store import Store, schema
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.queries import fetch, insert_one
@@ -35,8 +37,9 @@ def at(seconds):
 
 def fires(rule, since=None):
     phrases = Sentence(to_phrases("it fires"), "a", since=since and at(since)).to_json()
+    paths = to_stored_paths(["/"] if is_about_data(rule) else [])
     return Observation(
-        "a", 0, EventKind.RULE, Cause.FIRING, rule=rule, severity=Severity.CRITICAL, reason_phrases=phrases
+        "a", 0, EventKind.RULE, Cause.FIRING, rule=rule, severity=Severity.CRITICAL, reason_phrases=phrases, paths=paths
     )
 
 

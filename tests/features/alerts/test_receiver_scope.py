@@ -112,13 +112,15 @@ def test_receiver_of_the_weekly_report_is_told_why_it_cannot_be_a_teams(home):
         ("/kafka", ["/kaf"], [], ["/kafka"]),
         ("/kafka", ["/kafka/brokers"], [f"Part of Kafka in prod. {GENERAL}"], ["/kafka"]),
         ("/kafka", ["/kafka/brokers", "/kafka"], ["Part of Kafka in prod"], []),
+        ("/kafka", ["/kafka/brokers/topics/orders"], [f"Part of Kafka in prod. {GENERAL}"], ["/kafka"]),
+        ("/kafka", ["/kafka/brokers/topics/ordres"], ["Not found in Kafka in prod. Check its spelling"], ["/kafka"]),
         ("", ["/brokers"], ["Kafka in prod"], []),
         ("", ["/controller"], [f"Part of Kafka in prod. {GENERAL}"], ["/brokers"]),
         ("", ["/billing"], [], ["/brokers"]),
     ],
 )
 async def test_application_is_covered_by_its_home_and_offered_until_it_is(root, paths, covered, offered):
-    contents = {"prod": Contents([status.application for status in await find_kafka(root)])}
+    contents = {"prod": Contents(await find_kafka(root))}
     assert describe_path(paths[0], paths, contents) == covered
     assert [offer.home for offer in list_offers(paths, contents)] == offered
 

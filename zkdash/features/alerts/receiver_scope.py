@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.alerts.coverage import Handover, Overlap, find_handovers, find_overlaps
-from zkdash.apps.application import Application
+from zkdash.apps.application import Application, ApplicationStatus
 from zkdash.common.paths import is_within
 from zkdash.common.words import listed
 from zkdash.config import Config
@@ -16,6 +16,7 @@ from zkdash.config.rules import ZnodeRuleConfig
 from zkdash.features.alerts.receiver_form import write_path
 from zkdash.web.components.applications import visible_applications
 from zkdash.web.core.visibility import Visible
+from zkdash.zookeeper import paths
 
 _MAX_NAMES = 4
 
@@ -23,8 +24,12 @@ _MAX_NAMES = 4
 class Contents(NamedTuple):
     """What can have alerts about znodes in a cluster."""
 
-    applications: Sequence[Application]
+    statuses: Sequence[ApplicationStatus]
     rules: Sequence[ZnodeRuleConfig] = ()
+
+    @property
+    def applications(self) -> list[Application]:
+        return [status.application for status in self.statuses]
 
 
 class Offer(NamedTuple):
@@ -57,7 +62,7 @@ async def build_scope_advice(visible: Visible, config: Config, route: AlertConfi
         if route.covers(identity):
             found = visible_applications(visible.unfiltered.apps.latest(cluster.name), cluster)
             rules = [rule for rule in config.znode_rules if rule.covers(identity)]
-            contents[cluster.name] = Contents([status.application for status in found.monitored], rules)
+            contents[cluster.name] = Contents(found.monitored, rules)
             if found.at is None:
                 unsearched.append(cluster.name)
 
@@ -79,11 +84,14 @@ async def build_scope_advice(visible: Visible, config: Config, route: AlertConfi
 def describe_path(path: str, team_paths: Sequence[str], contents: Mapping[str, Contents]) -> list[str]:
     """Return a line for everything that one of a team's paths covers, such as "Kafka in prod and staging"."""
     clusters_by_words: dict[tuple[str, str], dict[str, None]] = defaultdict(dict)
-    for cluster, (applications, rules) in contents.items():
-        for application in applications:
+    for cluster, (statuses, rules) in contents.items():
+        for status in statuses:
+            application = status.application
             title = application.type.title
             if is_within(application.home, path):
                 clusters_by_words[title, ""][cluster] = None
+            elif _is_unknown_part(path, status):
+                clusters_by_words[f"Not found in {title}", ". Check its spelling"][cluster] = None
             elif any(place.contains(path) or is_within(place.path, path) for place in application.places):
                 is_covered = _is_covered(application, team_paths)
                 caveat = "" if is_covered else ". Its general problems go to the cluster's owner"
@@ -92,6 +100,17 @@ def describe_path(path: str, team_paths: Sequence[str], contents: Mapping[str, C
             if rule.may_concern((path,)):
                 clusters_by_words[f"Znode rule {rule.name}", ""][cluster] = None
     return [f"{what} in {listed(names, _MAX_NAMES)}{caveat}" for (what, caveat), names in clusters_by_words.items()]
+
+
+def _is_unknown_part(path: str, status: ApplicationStatus) -> bool:
+    """Return whether a path is beside an application's services or topics, and isn't one of them."""
+    if status.model is None or status.application.type.together:
+        return False
+    parts = [*(status.model.member_groups() or ()), *status.model.named_parts(status.application.root.rstrip("/"))]
+    part_paths = {part.path for part in parts if part.path}
+    known_paths = part_paths | {problem.path for problem in status.problems}
+    is_beside_parts = any(paths.parent(each) == paths.parent(path) for each in part_paths)
+    return is_beside_parts and not any(is_within(each, path) for each in known_paths)
 
 
 def list_offers(team_paths: Sequence[str], contents: Mapping[str, Contents]) -> list[Offer]:
@@ -103,12 +122,12 @@ def list_offers(team_paths: Sequence[str], contents: Mapping[str, Contents]) -> 
 
 def _list_titles_without_team(handovers: Sequence[Handover], contents: Mapping[str, Contents]) -> list[str]:
     titles = set()
-    for cluster, (applications, _rules) in contents.items():
-        paths = [path for each in handovers if cluster in each.clusters for path in each.team.paths]
-        titles |= {application.type.title for application in applications if not _is_covered(application, paths)}
+    for cluster, content in contents.items():
+        team_paths = [path for each in handovers if cluster in each.clusters for path in each.team.paths]
+        titles |= {each.type.title for each in content.applications if not _is_covered(each, team_paths)}
     return sorted(titles)
 
 
-def _is_covered(application: Application, paths: Iterable[str]) -> bool:
+def _is_covered(application: Application, team_paths: Iterable[str]) -> bool:
     home = application.home
-    return any(is_within(home, path) for path in paths)
+    return any(is_within(home, path) for path in team_paths)

@@ -2,27 +2,27 @@
 
 That commit showed every team the same status. It's taken from Git, and runs at the same time on a copy of the store.
 There are 10 clusters, and the first has 20,000 alerts about the znodes of the 100 teams. Each view has the paths of one
-team, and an open overview. The figure of a page is the average of 20 requests through different views. In a
-*disconnect*, zkdash reconnects to the first cluster, and updates all open overviews.
+team, and an open overview. The figure of a page is the average of 10 requests through different views, which go to
+both versions in turn. In a *disconnect*, both reconnect to the first cluster, and update all open overviews.
 """
 
 import time
 from contextlib import ExitStack
-from functools import partial
 from hashlib import sha256
+from itertools import product
 from urllib.parse import urlencode
 
 from bench.aged.fleet import Fleet, Sqlite, running_fleet
 from bench.aged.pages import request
 from bench.processes import ZkDash, timed
 from bench.release import check_out_release
-from bench.results import Figures, Measured, alternate
+from bench.results import Figures, Measured
 from bench.viewers import Process
 from tests.support.builders.aged_store import Age, fill_stores, name_cluster
 
 BEFORE = "ac4395282"
-CLUSTERS, DAYS, TEAMS, ALERTS, REQUESTS = 10, 401, 100, 20_000, 20
-SETTLING_S = 4
+CLUSTERS, DAYS, TEAMS, ALERTS, REQUESTS = 10, 401, 100, 20_000, 10
+SETTLING_S = 8
 PAGES = {
     "overview": "/",
     "cluster": f"/clusters/{name_cluster(0)}",
@@ -42,18 +42,18 @@ def open_overviews(stack: ExitStack, dash: ZkDash) -> None:
     Process(stack, "bench.live_viewers", str(dash.port), str(TEAMS), paths).read()
 
 
-def use(fleet: Fleet, dash: ZkDash) -> Figures:
-    figures = {}
-    for name, page in PAGES.items():
+def use(fleet: Fleet, dashes: dict[str, ZkDash]) -> dict[str, Figures]:
+    figures: dict[str, Figures] = {version: dict.fromkeys(UNITS, 0.0) for version in dashes}
+    for (name, page), secret, (version, dash) in product(PAGES.items(), SECRETS[:REQUESTS], dashes.items()):
         with timed(dash.process) as spent:
-            for secret in SECRETS[:REQUESTS]:
-                assert request(dash, f"/s/{secret}{page}")[0] == 200, page
-        figures[name] = spent["CPU"] / REQUESTS
+            assert request(dash, f"/s/{secret}{page}")[0] == 200, page
+        figures[version][name] += spent["CPU"] / REQUESTS
 
-    with timed(dash.process) as spent:
+    with ExitStack() as stack:
+        spent_by_version = {version: stack.enter_context(timed(dash.process)) for version, dash in dashes.items()}
         fleet.proxies[0].cut()
         time.sleep(SETTLING_S)
-    return figures | {"disconnect": spent["CPU"]}
+    return {version: figures[version] | {"disconnect": spent["CPU"]} for version, spent in spent_by_version.items()}
 
 
 def measure(runs: int) -> Measured:
@@ -69,4 +69,5 @@ def measure(runs: int) -> Measured:
         }
         for dash in dashes.values():
             open_overviews(stack, dash)
-        return alternate({name: partial(use, fleet, dash) for name, dash in dashes.items()}, runs)
+        _warm_up, *rounds = (use(fleet, dashes) for _ in range(runs + 1))
+        return {version: [figures[version] for figures in rounds] for version in dashes}

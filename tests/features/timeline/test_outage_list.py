@@ -29,6 +29,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
+from zkdash.common.team_paths import to_stored_paths
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.recorder.changes import Operation
@@ -118,14 +119,19 @@ async def test_steps_of_an_application_say_what_failed_and_leave_out_other_appli
 
 async def test_outage_of_an_application_names_its_path_to_those_who_see_all_znodes(site: Site) -> None:
     firing = Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, rule="app-unavailable", subject="kafka /west")
-    site.platform.events.record(replace(firing, severity=Severity.CRITICAL, reason="Offline."))
+    site.platform.events.record(
+        replace(firing, severity=Severity.CRITICAL, reason="Offline.", paths=to_stored_paths(["/west"]))
+    )
     await site.settled()
     assert "Kafka at /west is partly or fully unavailable." in await site.text("/api/v1/outages")
 
     site.platform.access = door = Door(site.platform.access)
-    door.person = person(Role.VIEWER, ("a-us",), ("/public",))
-    assert "An application is partly or fully unavailable." in await site.text("/api/v1/outages")
+    door.person = may(grant(), grant(None, "/west"))
+    assert "Kafka is partly or fully unavailable." in await site.text("/api/v1/outages")
     assert "/west" not in await site.text("/timeline")
+
+    door.person = person(Role.VIEWER, ("a-us",), ("/public",))
+    assert "unavailable" not in await site.text("/api/v1/outages")
 
 
 def test_trouble_of_an_application_has_its_name_and_rows_of_its_own() -> None:

@@ -106,8 +106,8 @@ def _is_unknown_part(path: str, status: ApplicationStatus) -> bool:
     """Return whether a path is beside an application's services or topics, and isn't one of them."""
     if status.model is None or status.application.type.together:
         return False
-    parts = [*(status.model.member_groups() or ()), *status.model.named_parts(status.application.root.rstrip("/"))]
-    part_paths = {part.path for part in parts if part.path}
+    part_paths = {group.path for group in status.model.member_groups() or () if group.path}
+    part_paths |= {part.path for part in status.model.named_parts(status.application.root.rstrip("/"))}
     known_paths = part_paths | {problem.path for problem in status.problems}
     is_beside_parts = any(paths.parent(each) == paths.parent(path) for each in part_paths)
     return is_beside_parts and not any(is_within(each, path) for each in known_paths)

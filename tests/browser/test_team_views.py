@@ -210,7 +210,7 @@ def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, pa
     expect(page.get_by_role("main")).to_contain_text("/apps isn't part of this view.")
 
     page.goto(f"{url}/clusters/shop/apps")
-    expect(page.get_by_role("main")).to_contain_text("This view includes no applications on this cluster")
+    expect(page.get_by_role("main").get_by_role("link", name="Kafka")).to_be_visible()
 
     page.goto(f"{url}/keys")
     expect(page.get_by_role("main")).to_contain_text("Next row")
@@ -223,6 +223,9 @@ def test_reader_is_not_told_that_a_znode_above_the_view_has_no_children(dash, pa
     page.goto(f"{url}/clusters/shop/znodes")
 
     expect(page.locator("#node-part")).to_contain_text("No children you have access to")
+
+    page.goto(f"{url}/clusters/shop/apps")
+    expect(page.get_by_role("main")).to_contain_text("This view includes no applications on this cluster")
 
 
 def test_stat_of_an_ephemeral_znode_stays_live(dash, tree_of_file, page):

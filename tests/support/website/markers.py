@@ -81,7 +81,8 @@ class Planter:
         """Record the events with markers once more, as if they were new problems. Returns the id of the last one."""
         marked = [observation for observation in self._observations if is_marked(observation.reason)]
         firing = {observation.rule: observation for observation in marked if observation.cause is not Cause.RESOLVED}
-        await self._record([_with_other_subject(replace(event, at=now_ms()), "later") for event in firing.values()])
+        in_order = sorted(firing.values(), key=lambda event: not event.paths)  # so every team gets the last one
+        await self._record([_with_other_subject(replace(event, at=now_ms()), "later") for event in in_order])
         return int(self._site.platform.events.newest_id)
 
     async def _record(self, observations: list[Observation]) -> None:

@@ -173,12 +173,13 @@ async def test_large_application_is_covered_in_parts(
     await desk.watch(A_WHILE, readings=8)
     assert sorted(problem.subject for problem in desk.status.problems) == sorted(broken)
 
+    fired = ["critical", "critical"]  # the second event adds the topics of the other parts to its paths
     for topic in broken:
-        assert desk.history_of(UNAVAILABLE) == ["critical"]
+        assert desk.history_of(UNAVAILABLE) == fired
         take_offline(desk, topic, partition_count, leader=1)
         await desk.restart()
         await desk.watch(A_WHILE, readings=8)
-    assert desk.history_of(UNAVAILABLE) == ["critical", "recovered"]
+    assert desk.history_of(UNAVAILABLE) == [*fired, "recovered"]
 
 
 @pytest.mark.gate

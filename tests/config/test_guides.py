@@ -136,6 +136,7 @@ def test_demo_has_no_warning(configured):
         "folder": configured.folder,
         "clusters": "[zookeeper:search]\nservers = zk1\ntags = env=prod",
         "hook": "http://127.0.0.1:2181/hook",
+        "teams": "",
     }
     template = (ROOT / "zkdash/demo/zkdash.conf").read_text()
     assert configured(template.format_map(collections.defaultdict(lambda: 10, filled_in))).warnings == ()

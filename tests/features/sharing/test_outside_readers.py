@@ -102,6 +102,6 @@ async def test_share_warns_that_readers_can_open_other_pages_without_sign_in(sit
 async def test_share_does_not_warn_with_sign_in(tmp_path: Path) -> None:
     async with running_site(tmp_path, "acme", access=by_password(tmp_path, user("root"))) as site:
         await sign_in(site, "root")
-        assert "receivers or internal notes, and can't change anything" in await site.text("/shares/new")
+        assert "Replace the URL when somebody leaves the team." in await site.text("/shares/new")
         async with site.client.post("/shares", data=FORM, headers=OURS, raise_for_status=True) as created:
             assert "Sign-in is off" not in await created.text()

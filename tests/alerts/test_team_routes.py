@@ -25,7 +25,7 @@ from zkdash.cli.check import _describe_routes
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Phrase, Sentence
 from zkdash.common.team_paths import find_common_ancestor, to_stored_paths
-from zkdash.config.alerts import AlertingConfig, UnavailableNotifier, _sends_each_alert
+from zkdash.config.alerts import AlertingConfig, UnavailableNotifier
 from zkdash.config.route_words import describe_route_after_name
 from zkdash.rules.rule import Level
 from zkdash.store import Store
@@ -90,8 +90,8 @@ def test_two_teams_together_spare_the_owner_but_not_a_route_without_the_option(c
 
 def test_route_whose_notifier_is_broken_is_no_team():
     route = Inbox().route(paths=("/kafka",))
-    assert _sends_each_alert(route)
-    assert not _sends_each_alert(replace(route, settings=UnavailableNotifier("plugin")))
+    assert route.sends_each_alert
+    assert not replace(route, settings=UnavailableNotifier("plugin")).sends_each_alert
 
 
 @pytest.mark.parametrize(

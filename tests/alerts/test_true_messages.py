@@ -1,6 +1,7 @@
 """A message doesn't pass for a test, a recovery or another message, and an unheard outage stops the heartbeat."""
 
 import json
+from contextvars import copy_context
 from dataclasses import replace
 
 import pytest
@@ -90,7 +91,8 @@ def test_page_at_splunk_has_the_whole_text():
     message["data"]["text"] = f"{'The first server is down. ' * 40}\n{message['data']['text']}"
     pasted = recognise_pasted_url("https://alert.victorops.com/integrations/generic/20131114/alert/KEY/ops")
 
-    ((_incident, (body,)),) = write_bodies(pasted.format_url, delivery, message, LOST_AT)
+    # Like zkdash's thread, it gets a context of its own. Otherwise, the requests of later tests would be held, too.
+    ((_incident, (body,)),) = copy_context().run(write_bodies, pasted.format_url, delivery, message, LOST_AT)
 
     assert json.loads(body)["state_message"].splitlines() == message["data"]["text"].splitlines()
 

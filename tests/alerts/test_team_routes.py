@@ -358,6 +358,7 @@ async def test_upgrade_during_an_outage_of_an_application_sends_nothing_twice(tm
 
         with closing(sqlite3.connect(file)) as database, database:
             for table in ("events", "conditions", "incidents", "outages"):
+                database.execute(f"DROP INDEX ix_{table}_without_paths")
                 database.execute(f"ALTER TABLE {table} DROP COLUMN paths")
             database.execute("UPDATE alembic_version SET version_num = '0041'")
 

@@ -360,6 +360,11 @@ async def test_upgrade_during_an_outage_of_an_application_sends_nothing_twice(tm
             for table in ("events", "conditions", "incidents", "outages"):
                 database.execute(f"DROP INDEX ix_{table}_without_paths")
                 database.execute(f"ALTER TABLE {table} DROP COLUMN paths")
+            for table in ("events", "conditions", "incidents"):  # the text of an application needed the whole tree
+                database.execute(
+                    f"UPDATE {table} SET reason_phrases = json_set(reason_phrases, '$.phrases[0].path', '/')"  # noqa: S608 - our own names
+                    " WHERE reason_phrases <> ''"
+                )
             database.execute("UPDATE alembic_version SET version_num = '0041'")
 
         def read_paths():

@@ -160,6 +160,23 @@ async def test_kafka_without_a_chroot_has_its_status_at_the_home_and_its_page_wi
     assert see(desk, "/config") == see(desk, "/", denied=["/config/users"]) == ()
 
 
+@pytest.mark.parametrize("gaps", [(), ("/brokers/topics/orders",), ("/config/topics",)])
+async def test_team_with_the_home_learns_that_an_application_was_partly_checked(desk, gaps):
+    desk.plant(without_chroot("kafka"))
+    await desk.watch()
+    status = replace(desk.status, coverage=replace(desk.status.coverage, gaps=frozenset(gaps)))
+    permissions = may(grant(Role.VIEWER, "/brokers")).permissions
+    cluster = SimpleNamespace(
+        may_see=lambda path: permissions.sees("prod", path),
+        may_see_all=lambda path="/": permissions.sees_whole("prod", path),
+    )
+
+    (excerpt,) = visible_applications(replace(desk.apps.latest("prod"), statuses=(status,)), cluster).statuses
+
+    assert excerpt.is_partly_checked == bool(gaps)
+    assert excerpt.coverage.gaps <= {"/brokers"}
+
+
 async def test_order_of_applications_says_nothing_of_other_teams_problems(desk):
     register(desk, "billing", "search")
     desk.plant(tree("kafka"))

@@ -68,7 +68,9 @@ def _keep_own_problems(status: ApplicationStatus, cluster: ClusterReader) -> App
     application = status.application
     if not application.type.together and cluster.may_see_all(application.home):
         excerpt = status.summary if status.is_checked else ""
-        return replace(status, model=None, excerpt=excerpt, unclear=(), coverage=Coverage())
+        # The summary is about the whole application, so a gap anywhere counts, but its path stays hidden.
+        coverage = Coverage(gaps=frozenset(application.home for _ in status.coverage.gaps))
+        return replace(status, model=None, excerpt=excerpt, unclear=(), coverage=coverage)
 
     problems = tuple(problem for problem in status.problems if _may_read(problem, application, cluster))
     if not problems:

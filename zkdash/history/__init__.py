@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from itertools import batched
 from typing import TYPE_CHECKING, Any
 
@@ -17,8 +18,9 @@ from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.history import lines, rollups
 from zkdash.history.measures import Measure
-from zkdash.history.rollups import QUARTER_MS
+from zkdash.history.rollups import MINUTES, QUARTER_MS, Resolution
 from zkdash.history.rows import sample_to_row, to_storable_name
+from zkdash.history.tracks import Track
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
 from zkdash.store import Store, server_history
 from zkdash.store.errors import StoreUnavailable
@@ -206,29 +208,57 @@ class HistoryService(Service):
 
         A line combines these servers; by default all that the cluster had at the time.
         """
-        since, oldest = max(0, since), self._upkeep.size.oldest
-        resolution = lines.choose_resolution(measures, since, until, oldest)
-        query = lines.LineQuery(measures=measures, servers=servers, since=since, until=until, resolution=resolution)
-
-        async def read(connection: Connection, batch: Sequence[str]) -> dict[str, lines.ClusterRows]:
-            server_rows = stored_servers
-            if server_rows is None:
-                server_rows = await server_history.find_servers_of_clusters(connection, batch)
-            rows = await lines.plan_pieces(
-                connection,
-                query,
-                server_rows,
-                oldest_at_by_step_s=oldest,
-                rolled_up_until_by_id=self._upkeep.rolled_up_until,
-            )
-            await lines.read_rows(connection, measures, rows.values())
-            return rows
-
+        query = self._build_line_query(measures, servers, since=since, until=until)
         lines_by_cluster: dict[str, dict[str, lines.Line]] = {cluster: {} for cluster in clusters}
-        for batch in batched(clusters if since < until else (), _CLUSTERS_PER_QUERY, strict=False):
+        for batch in batched(clusters if query.since < until else (), _CLUSTERS_PER_QUERY, strict=False):
             await give_way()
-            lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, await self._store.read(read, batch))
+            rows = await self._store.read(self._read_line_rows, query, batch, stored_servers)
+            lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, rows)
         return lines_by_cluster
+
+    async def read_tracks(
+        self,
+        stored_servers: Sequence[Row],
+        measure: Measure,
+        *,
+        since: int,
+        until: int,
+        coarsest: Resolution | None = None,
+    ) -> Sequence[Track]:
+        """Like `read_lines` for one cluster, but at the stored resolutions, with steps of at least a minute."""
+        if not stored_servers or since >= until:
+            return ()
+        cluster = stored_servers[0]["cluster"]
+        query = self._build_line_query([measure], (), since=since, until=until)
+        query = replace(query, resolution=coarsest or query.resolution)
+        rows = await self._store.read(self._read_line_rows, query, [cluster], stored_servers)
+        return (await asyncio.to_thread(lines.build_tracks, query, rows[cluster], MINUTES.step_ms)).get(measure, ())
+
+    def _build_line_query(
+        self, measures: Sequence[Measure], servers: Collection[str], *, since: int, until: int
+    ) -> lines.LineQuery:
+        since = max(0, since)
+        resolution = lines.choose_resolution(measures, since, until, self._upkeep.size.oldest)
+        return lines.LineQuery(measures=measures, servers=servers, since=since, until=until, resolution=resolution)
+
+    async def _read_line_rows(
+        self,
+        connection: Connection,
+        query: lines.LineQuery,
+        clusters: Sequence[str],
+        server_rows: Sequence[Row] | None = None,
+    ) -> dict[str, lines.ClusterRows]:
+        if server_rows is None:
+            server_rows = await server_history.find_servers_of_clusters(connection, clusters)
+        rows = await lines.plan_pieces(
+            connection,
+            query,
+            server_rows,
+            oldest_at_by_step_s=self._upkeep.size.oldest,
+            rolled_up_until_by_id=self._upkeep.rolled_up_until,
+        )
+        await lines.read_rows(connection, query.measures, rows.values())
+        return rows
 
     def size(self) -> HistorySize:
         """The size of the history at the last check."""

@@ -108,7 +108,9 @@ async def plan_pieces(
             each.server_id: each for each in await server_history.find_extents(connection, resolution.step_s, clusters)
         }
 
-    extents = await find_extents(MINUTES) if query.resolution else {}
+    own_ids = [id_by_name.get(WHOLE_CLUSTER, 0) for id_by_name in id_by_name_by_cluster.values()]
+    is_rolled_up = all(rolled_up_until_by_id.get(own_id, 0) >= query.until for own_id in own_ids)
+    extents = await find_extents(MINUTES) if query.resolution and not is_rolled_up else {}
     summaries = await find_extents(SUMMARIES) if query.resolution is SUMMARIES else {}
 
     rows_by_cluster = {}
@@ -187,12 +189,13 @@ async def read_rows(connection: Connection, measures: Sequence[Measure], cluster
             cluster_by_id_by_piece[piece] |= dict.fromkeys(cluster.list_ids(piece), cluster)
 
     columns = list_stored_metrics(measures)
+    is_one_gauge = len(columns) == 1 and not measures[0].is_combined  # then rounds don't matter
     for piece, cluster_by_id in cluster_by_id_by_piece.items():
         resolution, since, until = piece
         ids = list(cluster_by_id)
         if resolution is None:  # the first rate needs an earlier sample, and the last round later ones
             samples = await server_history.read_samples(
-                connection, ids, columns, since - MAX_GAP_MS, until + MAX_ROUND_MS
+                connection, ids, columns, since - MAX_GAP_MS, until + MAX_ROUND_MS, skip_empty=is_one_gauge
             )
             for sample in samples:
                 cluster_by_id[sample[0]].samples[piece].append(sample)
@@ -214,6 +217,13 @@ def _build_cluster_lines(query: LineQuery, rows: ClusterRows) -> dict[str, Line]
         step_ms = sample_step_ms = rollups.estimate_sample_interval_ms(rows.samples[rows.pieces[0]])
     grid = rollups.build_grid(query.since, query.until, MAX_POINTS, step_ms)
 
+    tracks_by_measure = build_tracks(query, rows, sample_step_ms)
+    lines = {measure.name: _build_line(each, grid) for measure, each in in_thread_slices(tracks_by_measure.items())}
+    return {name: line for name, line in lines.items() if line is not None}
+
+
+def build_tracks(query: LineQuery, rows: ClusterRows, sample_step_ms: int) -> Mapping[Measure, list[Track]]:
+    """Return a track for each piece that may have data. Run it in a thread."""
     tracks_by_measure = defaultdict(list)
     for piece in rows.pieces:
         if piece.resolution:
@@ -222,9 +232,7 @@ def _build_cluster_lines(query: LineQuery, rows: ClusterRows) -> dict[str, Line]
             found = _build_tracks_of_samples(query.measures, rows.samples[piece], piece, sample_step_ms)
         for measure, track in found.items():
             tracks_by_measure[measure].append(track)
-
-    lines = {measure.name: _build_line(each, grid) for measure, each in in_thread_slices(tracks_by_measure.items())}
-    return {name: line for name, line in lines.items() if line is not None}
+    return tracks_by_measure
 
 
 def build_tracks_of_blocks(measures: Sequence[Measure], rows: ClusterRows, piece: Piece) -> dict[Measure, Track]:
@@ -242,7 +250,8 @@ def build_tracks_of_blocks(measures: Sequence[Measure], rows: ClusterRows, piece
         names = [name for measure in measures for name in tracks.list_names_in_summaries(measure)]
         return tracks.read_summaries(measures, open_blocks(rows.own_id, names))
     servers = [open_blocks(each, tracks.list_names_in_server_blocks(measures)) for each in rows.server_ids]
-    cluster = open_blocks(rows.own_id, tracks.list_names_in_cluster_blocks(measures))
+    own_id = rows.own_id if any(measure.is_combined for measure in measures) else None
+    cluster = open_blocks(own_id, tracks.list_names_in_cluster_blocks(measures))
     return tracks.combine_blocks(measures, cluster, servers)
 
 

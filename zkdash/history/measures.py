@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
@@ -72,11 +73,19 @@ class Rounds:
     def __init__(self, samples: Sequence[tuple[Any, ...]], metrics: Sequence[str]) -> None:
         self._metrics = metrics
         self._samples_by_server = {server: list(rows) for server, rows in groupby(samples, key=itemgetter(0))}
-        self._rounds = list(_split_into_rounds(sorted((sample[1], sample[0]) for sample in samples)))
-        self._index_by_server_and_time: dict[int, dict[int, int]] = defaultdict(dict)
+        self._samples = samples
+
+    @cached_property
+    def _rounds(self) -> list[Sequence[tuple[int, int]]]:
+        return list(_split_into_rounds(sorted((sample[1], sample[0]) for sample in self._samples)))
+
+    @cached_property
+    def _index_by_server_and_time(self) -> dict[int, dict[int, int]]:
+        indexes: dict[int, dict[int, int]] = defaultdict(dict)
         for index, responses in enumerate(self._rounds):
             for at, server in responses:
-                self._index_by_server_and_time[server][at] = index
+                indexes[server][at] = index
+        return indexes
 
     def to_buckets(self, measure: Measure, grid: Grid, *, since: int, until: int) -> Buckets:
         """Return the rounds that began at since <= time < until. Minimums are 0, because nothing shows them."""

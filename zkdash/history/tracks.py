@@ -124,10 +124,11 @@ def list_names_in_cluster_blocks(measures: Iterable[Measure]) -> list[str]:
 
 
 def combine_blocks(
-    measures: Iterable[Measure], cluster: StoredColumns, servers: Sequence[StoredColumns]
+    measures: Collection[Measure], cluster: StoredColumns, servers: Sequence[StoredColumns]
 ) -> dict[Measure, Track]:
     """Return the tracks that may have data. Where the cluster's own blocks are missing, the servers' give bounds."""
-    not_rolled_up = set(find_gaps(cluster.read(ROLLED_UP, Column.MAXIMUM)))
+    is_any_combined = any(measure.is_combined for measure in measures)
+    not_rolled_up = set(find_gaps(cluster.read(ROLLED_UP, Column.MAXIMUM))) if is_any_combined else set()
     if not_rolled_up:
         not_rolled_up -= not_rolled_up.intersection(*(find_gaps(each.read("up", Column.MAXIMUM)) for each in servers))
     shares = _measure_shares(servers) if not_rolled_up else {}

@@ -50,7 +50,7 @@ class BlindPeriods:
     async def read(self, since: int) -> list[Period]:
         """Return at least the periods after a time (UTC ms), in order. Raises StoreUnavailable."""
         unsaved = self.list_unsaved()
-        rows = await self._store.read(fetch, outage_rows.select_blind_periods(since))
+        rows = await self._store.read(fetch, outage_rows.select_blind_periods(), {"since": since})
         return merge_blind_periods(unsaved, rows)
 
     async def covers(self, start: int, end: int) -> bool | None:

@@ -49,8 +49,9 @@ async def measure_unmonitored_ms(sources: Sources, outage: Outage, now: int) -> 
     if outage.is_own_fault:
         return 0  # its title says so
     whole = Period(outage.started_at, outage.end_as_of(now))
-    queries = outage_rows.select_watch_periods_and_runs([outage.cluster], whole.start, whole.end)
-    watching = build_watching(sources, *await sources.store.read(execute_batch, *queries))
+    queries = outage_rows.select_watch_periods_and_runs()
+    parameters = outage_rows.to_window_parameters([outage.cluster], whole.start, whole.end)
+    watching = build_watching(sources, *await sources.store.read(execute_batch, *queries, **parameters))
     blind = await sources.blind_periods.read(whole.start)
     monitored = subtract_periods(
         watching[outage.cluster].periods, () if was_proven_afterwards(outage, blind) else blind

@@ -26,7 +26,7 @@ from zkdash.store import outage_alerts as link_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import ClusterPeriod
-from zkdash.store.queries import execute_batch, find_row, parse_numbers
+from zkdash.store.queries import fetch_together, find_row, parse_numbers
 from zkdash.store.rows import Row
 from zkdash.store.schema import outages
 from zkdash.store.teams import Teams
@@ -251,8 +251,16 @@ class OutageLog:
         history = (await self._read_histories([cluster], since, None, with_announced=False))[cluster]
         return history.compute_uptime(since, until).monitored_ms if history.is_known else None
 
+    async def read_monitored(self, cluster: str, since: int, until: int) -> Sequence[Period] | None:
+        """Return when a cluster was monitored, at least from `since` to `until`; None if that isn't known yet.
+
+        Unlike in the uptime, an outage that zkdash could only prove afterwards doesn't count as monitored.
+        """
+        history = (await self._read_histories([cluster], since, until, with_announced=False, only_gaps=True))[cluster]
+        return history.monitored if history.is_known else None
+
     async def _read_histories(
-        self, clusters: Collection[str], since: int, until: int | None, *, with_announced: bool
+        self, clusters: Collection[str], since: int, until: int | None, *, with_announced: bool, only_gaps: bool = False
     ) -> dict[str, UptimeHistory]:
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
@@ -260,10 +268,11 @@ class OutageLog:
         moving_names = self._sources.events.renames.moving_names.intersection(clusters)  # some outages are missing
         unsaved_blind = self._sources.blind_periods.list_unsaved()
         time_rows, watch_rows, run_rows, blind_rows = await self._store.read(
-            execute_batch,
-            outage_rows.select_periods(clusters, since, until),
-            *outage_rows.select_watch_periods_and_runs(clusters, since, until),
-            outage_rows.select_blind_periods(since),
+            fetch_together,
+            outage_rows.select_periods(only_own_faults=only_gaps),
+            *outage_rows.select_watch_periods_and_runs(),
+            outage_rows.select_blind_periods(),
+            **outage_rows.to_window_parameters(clusters, since, until),
         )
         times = _group_by_cluster(time_rows)
         watching = build_watching(self._sources, watch_rows, run_rows)

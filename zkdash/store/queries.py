@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, lru_cache
+from itertools import chain
 from typing import Any
 
 import orjson
@@ -128,6 +129,27 @@ async def execute_batch(connection: Connection, /, *queries: Any, **parameters: 
         if isinstance(query, Upsert):
             _note_upsert(query, returned_rows)
     return results
+
+
+async def fetch_together(connection: Connection, /, *queries: Any, **parameters: object) -> list[list[Row]]:
+    """Like `execute_batch`, for queries that are built only once, and return a few rows in any order, without bytes.
+
+    SQLite gets them as one statement, too, because handing a statement to its thread takes longer than such a query.
+    Its booleans are 0 and 1.
+    """
+    if connection.dialect.name == "postgresql":
+        return await _execute_in_one_request(connection, queries, parameters)
+    result = await connection.execute(_combine_for_sqlite(*queries), parameters)
+    return [orjson.loads(rows) for rows in result.one()]
+
+
+@lru_cache(maxsize=128)
+def _combine_for_sqlite(*queries: Any) -> Executable:
+    def aggregate(rows: FromClause) -> ColumnElement[str]:
+        pairs = chain.from_iterable((literal_column(f"'{column.name}'"), column) for column in rows.c)
+        return select(func.json_group_array(func.json_object(*pairs))).scalar_subquery()
+
+    return select(*(aggregate(query.subquery()) for query in queries))
 
 
 async def _execute_one_by_one(

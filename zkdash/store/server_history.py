@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
-from sqlalchemy import BigInteger, Integer, Select, bindparam, delete, func, insert, select
+from sqlalchemy import BigInteger, BindParameter, Integer, Select, bindparam, delete, func, insert, select
 
 from zkdash.store.queries import delete_first, execute_batch, fetch, insert_into, select_distinct, select_ids_for_each
 from zkdash.store.rows import Row
@@ -18,6 +18,18 @@ _block = sample_blocks.c
 _change = server_changes.c
 _sample = samples.c
 _server = probed_servers.c
+
+# Each chart runs these statements, and building them takes longer than that.
+_CLUSTERS: BindParameter[Any] = bindparam("clusters", expanding=True)
+_SERVER_IDS: BindParameter[Any] = bindparam("server_ids", expanding=True)
+_SINCE, _UNTIL = bindparam("since", type_=BigInteger), bindparam("until", type_=BigInteger)
+_STEP_S = bindparam("step_s", type_=Integer)
+_SELECT_SERVERS_OF_CLUSTERS = select(probed_servers).where(_server.cluster.in_(_CLUSTERS)).order_by(_server.id)
+_SELECT_BLOCKS = (
+    select(_block.server_id, _block.at, _block.data)
+    .where(_block.server_id.in_(_SERVER_IDS), _block.step_s == _STEP_S, _block.at >= _SINCE, _block.at < _UNTIL)
+    .order_by(_block.at)
+)
 
 
 class Block(NamedTuple):
@@ -71,7 +83,7 @@ async def find_servers(connection: Connection, cluster: str | None = None) -> li
 
 async def find_servers_of_clusters(connection: Connection, clusters: Collection[str]) -> list[Row]:
     """Like `find_servers`, for several clusters, and with their rows for WHOLE_CLUSTER."""
-    return await fetch(connection, select(probed_servers).where(_server.cluster.in_(clusters)).order_by(_server.id))
+    return await fetch(connection, _SELECT_SERVERS_OF_CLUSTERS, {"clusters": list(clusters)})
 
 
 async def add_samples(connection: Connection, rows: Sequence[Mapping[str, Any]]) -> None:
@@ -80,12 +92,31 @@ async def add_samples(connection: Connection, rows: Sequence[Mapping[str, Any]])
 
 
 async def read_samples(
-    connection: Connection, server_ids: Collection[int], columns: Sequence[str], since: int, until: int
+    connection: Connection,
+    server_ids: Collection[int],
+    columns: Sequence[str],
+    since: int,
+    until: int,
+    *,
+    skip_empty: bool = False,
 ) -> list[tuple[Any, ...]]:
-    """Return (server_id, at, *columns) for since <= at < until, sorted by server and time."""
+    """Return (server_id, at, *columns) for since <= at < until, sorted by server and time.
+
+    `skip_empty` leaves out the samples without a value in the first column.
+    """
+    parameters = {"server_ids": list(server_ids), "since": since, "until": until}
+    return list(
+        map(tuple, (await connection.execute(_select_samples(*columns, skip_empty=skip_empty), parameters)).fetchall())
+    )
+
+
+@lru_cache(maxsize=64)
+def _select_samples(*columns: str, skip_empty: bool) -> Select[Any]:
     query = select(_sample.server_id, _sample.at, *(_sample[name] for name in columns))
-    query = query.where(_sample.server_id.in_(server_ids), _sample.at >= since, _sample.at < until)
-    return [tuple(row) for row in await connection.execute(query.order_by(_sample.server_id, _sample.at))]
+    query = query.where(_sample.server_id.in_(_SERVER_IDS), _sample.at >= _SINCE, _sample.at < _UNTIL)
+    if skip_empty:
+        query = query.where(_sample[columns[0]].is_not(None))
+    return query.order_by(_sample.server_id, _sample.at)
 
 
 async def put_block(connection: Connection, server_id: int, *, step_s: int, at: int, data: bytes) -> None:
@@ -102,17 +133,20 @@ async def find_blocks(
     connection: Connection, server_ids: Collection[int], step_s: int, *, since: int, until: int
 ) -> list[Block]:
     """Return the blocks that start in since <= at < until, sorted by time."""
-    query = (
-        select(_block.server_id, _block.at, _block.data)
-        .where(_block.server_id.in_(server_ids), _block.step_s == step_s, _block.at >= since, _block.at < until)
-        .order_by(_block.at)
-    )
-    return [Block(*row) for row in await connection.execute(query)]
+    parameters = {"server_ids": list(server_ids), "step_s": step_s, "since": since, "until": until}
+    return [Block(*row) for row in await connection.execute(_SELECT_BLOCKS, parameters)]
 
 
 async def find_extents(connection: Connection, step_s: int, clusters: Collection[str] | None = None) -> list[Extent]:
     """Return the extent of every server's samples, and of its blocks with this step; optionally of some clusters."""
-    has_block = (_block.server_id == _server.id) & (_block.step_s == step_s)
+    query = _select_extents(is_of_all=clusters is None)
+    parameters = {"step_s": step_s, "clusters": list(clusters or ())}
+    return [Extent(*row) for row in await connection.execute(query, parameters)]
+
+
+@cache
+def _select_extents(*, is_of_all: bool) -> Select[*tuple[Any, ...]]:
+    has_block = (_block.server_id == _server.id) & (_block.step_s == _STEP_S)
     has_sample = _sample.server_id == _server.id
     times = (
         select(func.min(_block.at)).where(has_block),
@@ -121,9 +155,7 @@ async def find_extents(connection: Connection, step_s: int, clusters: Collection
         select(func.max(_sample.at)).where(has_sample),
     )
     query = select(_server.id, _server.cluster, *(time.scalar_subquery() for time in times))
-    if clusters is not None:
-        query = query.where(_server.cluster.in_(clusters))
-    return [Extent(*row) for row in await connection.execute(query)]
+    return query if is_of_all else query.where(_server.cluster.in_(_CLUSTERS))
 
 
 async def count_samples_and_legacy_bytes(connection: Connection) -> tuple[int, int]:
@@ -187,6 +219,12 @@ async def find_state_changes_between(
     )
     last_by_server = {row["server"]: row for row in last_rows}
     return sorted([*last_by_server.values(), *rows], key=lambda row: (int(row["at"]), int(row["id"])))
+
+
+def select_last_state_changes() -> Select[Any]:
+    """Select each server's last change up to the parameter `since`, in the parameter `cluster`."""
+    last_changes, _later_changes = _build_state_change_queries()
+    return last_changes
 
 
 @cache  # building them takes longer than running them

@@ -18,7 +18,9 @@ FOURTH_EDITION = 4
 """That of version 1.7."""
 FIFTH_EDITION = 5
 """That of version 1.8."""
-CURRENT_EDITION = 6
+SIXTH_EDITION = 6
+"""That of version 2.0."""
+CURRENT_EDITION = 7
 """Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
@@ -49,6 +51,8 @@ class ReaderPolicy(NamedTuple):
     """Periods with a server down in lanes and on the timeline, and the session's transitions in its rows."""
     alert_rankings: bool = True
     """The time range, counts and rankings of the alert history, and who acknowledged its resolved alerts."""
+    retrospect: bool = True
+    """The verdict on the time range of a cluster's timeline."""
 
 
 MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
@@ -71,4 +75,5 @@ def choose_page_policy(edition: int, *, is_about_clients: bool) -> ReaderPolicy:
         server_context=edition > THIRD_EDITION,
         down_periods=edition > FOURTH_EDITION,
         alert_rankings=edition > FIFTH_EDITION,
+        retrospect=edition > SIXTH_EDITION,
     )

@@ -18,7 +18,7 @@ from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.znodes.reader import ClusterReader
 
 SESSIONS: web.AppKey[SessionService] = web.AppKey("sessions")
@@ -73,10 +73,14 @@ def advise_on_loss(loss: Loss, address: str = "") -> str:
 
 
 def get_visibility(request: web.Request, cluster: ClusterReader) -> SessionVisibility:
+    return find_visibility(visible_to(request), request.app[SESSIONS], cluster)
+
+
+def find_visibility(visible: Visible, service: SessionService, cluster: ClusterReader) -> SessionVisibility:
     """Return what zkdash can see of a cluster's sessions, and since when the stored losses are complete."""
     if not cluster.config.probe:
         return SessionVisibility.not_checked("probes are off", "Set probe = yes in zkdash's configuration.")
-    visibility = request.app[SESSIONS].get_visibility(cluster.name)
+    visibility = service.get_visibility(cluster.name)
     if visibility is None:
         return SessionVisibility.not_checked("only the active replica tracks sessions")
     if visibility.checked_since is None:
@@ -84,8 +88,7 @@ def get_visibility(request: web.Request, cluster: ClusterReader) -> SessionVisib
 
     # Older losses have been deleted, or aren't this cluster's, or may be those of a hidden one.
     end_of_today = (now_ms() // DAY_MS + 1) * DAY_MS
-    kept_since = end_of_today - request.app[ZKDASH].config.store.keep_events_days * DAY_MS
-    visible = visible_to(request)
+    kept_since = end_of_today - visible.unfiltered.config.store.keep_events_days * DAY_MS
     since = max(visibility.checked_since, kept_since, visible.events.find_arrival(cluster.name))
     if cluster.may_see_clients():
         since = max(since, min(visible.reader.find_start_of_visible_clients(cluster.name), now_ms()))

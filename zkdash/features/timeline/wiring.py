@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from zkdash.context import App
 from zkdash.features.recorder.pages import RECORDER
-from zkdash.features.timeline import api, event_page, outages_api, pages, uptime_api, uptime_page
+from zkdash.features.sessions.views import SESSIONS
+from zkdash.features.timeline import api, event_page, outages_api, pages, retrospect_api, uptime_api, uptime_page
 from zkdash.features.timeline.api import STREAMS, EventStreams
 from zkdash.features.timeline.outage_page.pages import (
     OUTAGE_UPDATES,
@@ -25,7 +26,7 @@ from zkdash.zookeeper.topics import STATE_TOPICS
 def setup(app: App) -> None:
     site = app.site
     site.provide(STREAMS, app.services.add(EventStreams(site.dashboard)))
-    site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard, site.app.get(RECORDER))))
+    site.provide(TIMELINE, app.services.add(TimelineViews(site.dashboard, site.app[SESSIONS], site.app.get(RECORDER))))
     site.add_page(
         "/timeline",
         pages.show_timeline,
@@ -55,6 +56,7 @@ def setup(app: App) -> None:
     site.add_action("/timeline/outages/{id}/mark", change_mark)
     site.add_api(api)
     site.add_api(outages_api)
+    site.add_api(retrospect_api)
     menus.add(
         Menu.MAIN,
         MenuItem(

@@ -184,6 +184,12 @@ def _describe_changes(changes: Sequence[ServerStateChange], since: int) -> list[
     ]
 
 
+def list_elections(changes: Sequence[ServerStateChange], since: int) -> list[ServerStateChange]:
+    """Return the changes after a time that lists show as elections. `changes` are sorted by time."""
+    described = _describe_changes(changes, since)
+    return [change for change, entry in described if isinstance(entry, ServerEntry) and entry.is_election]
+
+
 def _find_recoveries_in_gaps(changes: Sequence[ServerStateChange]) -> set[ServerStateChange]:
     """Return the first observations of servers that have come back while zkdash wasn't monitoring."""
     recoveries = set()

@@ -33,6 +33,7 @@ NAMES = (
     "charts_page",
     "rules_page",
     "team_views",
+    "verdict",
     "search",
     "bulk_reads",
     "snapshots",

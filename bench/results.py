@@ -76,6 +76,11 @@ RATIOS = (
         Ratio("team_views", figure, "zkdash", "ac4395282", goal=1.2)
         for figure in ("overview", "cluster", "timeline", "all events", "disconnect")
     ),
+    *(Ratio("verdict", figure, "zkdash", "without the verdict", goal=1.3) for figure in ("hour", "year")),
+    *(
+        Ratio("verdict", figure, "the verdict in the API", "without the verdict", goal=0.3)
+        for figure in ("hour", "year")
+    ),
     Ratio("search", "end", "zkdash", "kazoo"),
     Ratio("bulk_reads", "server's CPU", "zkdash, search by data", "kazoo, all data"),
     Ratio("snapshots", "CPU", "zkdash", "SnapshotRecursiveSummary", goal=0.8),

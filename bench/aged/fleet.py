@@ -84,7 +84,15 @@ class Fleet:
         return urls
 
     @contextlib.contextmanager
-    def watch(self, store_url: str, clusters: int, more_config: str = "", *, checkout: Path = ROOT) -> Iterator[ZkDash]:
+    def watch(
+        self,
+        store_url: str,
+        clusters: int,
+        more_config: str = "",
+        *,
+        checkout: Path = ROOT,
+        module: str = "bench.aged.launcher",
+    ) -> Iterator[ZkDash]:
         """Run zkdash, and yield when it's connected to all clusters."""
         config = f"{more_config}\n{QUIET}[status:{STATUS_PAGE}]\nclusters = *\n"
         config += f"[alert:{WORKING_ROUTE}]\nurl = {self.working_receiver.url}\nclusters = c*\n"
@@ -92,7 +100,7 @@ class Fleet:
         for number, proxy in enumerate(self.proxies[:clusters]):
             config += f"[zookeeper:{name_cluster(number)}]\nservers = {proxy.address}\n"
 
-        with zkdash(config, free_port(), store_url=store_url, module="bench.aged.launcher", checkout=checkout) as dash:
+        with zkdash(config, free_port(), store_url=store_url, module=module, checkout=checkout) as dash:
             wait_for(dash.answers, 300, "the first page")
             wait_for(lambda: dash.count("CONNECTED") >= clusters, 120, "all connected", 0.1)
             yield dash

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from tests.simulation.alertmanager import Alertmanager
-from tests.simulation.spans import Facts
+from tests.simulation.spans import Facts, Span
 from tests.simulation.stories import Setup
 
 
@@ -92,6 +92,14 @@ class Upkeep(NamedTuple):
     after: Past
 
 
+class Asked(NamedTuple):
+    """The API's answer to "Was it ZooKeeper?" for a range of a path."""
+
+    path: int
+    span: Span
+    answer: dict[str, Any]
+
+
 class Finding(NamedTuple):
     rule: str
     at: float
@@ -134,6 +142,8 @@ class Outcome:
     statuses: list[Status] = field(default_factory=list)
     upkeeps: list[Upkeep] = field(default_factory=list)
     past_by_path: dict[int, Past] = field(default_factory=dict)
+    """At the end."""
+    retrospects: list[Asked] = field(default_factory=list)
     """At the end."""
     responses_by_url: dict[str, list[Any]] = field(default_factory=dict)
     """One for each `read` step, for stories with their own checks."""

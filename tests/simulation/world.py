@@ -6,13 +6,16 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
+from itertools import cycle
 from typing import Any
 
 import aiohttp
 
-from tests.simulation.outcome import Outcome, Past, Status, Upkeep
+from tests.simulation.outcome import Asked, Outcome, Past, Status, Upkeep
 from tests.simulation.receivers import Receivers
+from tests.simulation.retrospects import choose_ranges
 from tests.simulation.spans import Span
 from tests.simulation.stories import PATH_NAMES, Setup, Step, Story
 
@@ -229,6 +232,10 @@ class World:
     async def end(self) -> None:
         self.outcome.ended_at = self.now()
         self.outcome.past_by_path = await self._read_pasts()
+        for span, (number, path) in zip(choose_ranges(self.outcome, self._story.seed), cycle(self._paths.items())):
+            since, until = (f"{datetime.fromtimestamp(self.outcome.began_at + at, UTC):%FT%T.%fZ}" for at in span)
+            answer = await self._call("GET", f"clusters/{path.name}/retrospect?from={since}&to={until}")
+            self.outcome.retrospects.append(Asked(number, span, answer))
 
     def _set_refusing(self, is_refusing: bool) -> None:
         self._receivers.is_refusing = is_refusing

@@ -56,6 +56,7 @@ from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
 from zkdash.rules.firing import RuleKey
 from zkdash.rules.rule import CauseGroup
 from zkdash.rules.service import ServerRules
+from zkdash.status.application_causes import ReadExpiries, read_no_expiries
 from zkdash.status.blindness import BlindPeriods
 from zkdash.status.outage_log import OutageLog
 from zkdash.status.recorder import OutageRecorder
@@ -196,6 +197,7 @@ class Platform:
     def _build_outages(self) -> None:
         now = self.replicas.event_clock.read_ms
         self.blind_periods = BlindPeriods(self.store, now)
+        self.read_expiries: ReadExpiries = read_no_expiries
         self.outage_recorder: OutageRecorder = OutageRecorder(
             self.bus,
             self,

@@ -18,7 +18,9 @@ FOURTH_EDITION = 4
 """That of version 1.7."""
 FIFTH_EDITION = 5
 """That of version 1.8."""
-CURRENT_EDITION = 6
+SIXTH_EDITION = 6
+"""That of version 2.0."""
+CURRENT_EDITION = 7
 """Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
@@ -43,6 +45,8 @@ class ReaderPolicy(NamedTuple):
     """Forms, exports and the API."""
     details: bool = True
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
+    application_causes: bool = True
+    """Which outage an application's problem follows, and which problems follow an outage."""
     server_context: bool = True
     """Servers' states in *All events* and on an alert's page, all its previous occurrences, a server's six charts."""
     down_periods: bool = True
@@ -68,6 +72,7 @@ def choose_page_policy(edition: int, *, is_about_clients: bool) -> ReaderPolicy:
     return (LINK_ABOUT_CLIENTS if is_about_clients else LINK)._replace(
         details=edition > FIRST_EDITION,
         public_notes=edition > SECOND_EDITION,
+        application_causes=edition > SIXTH_EDITION,
         server_context=edition > THIRD_EDITION,
         down_periods=edition > FOURTH_EDITION,
         alert_rankings=edition > FIFTH_EDITION,

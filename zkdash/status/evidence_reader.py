@@ -13,6 +13,7 @@ from zkdash.config import Config
 from zkdash.ensemble.service import EnsembleService
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
+from zkdash.status.application_causes import ReadExpiries
 from zkdash.status.blindness import BlindPeriods
 from zkdash.status.evidence import (
     EVIDENCE_MARGIN_MS,
@@ -51,6 +52,7 @@ class Sources(Protocol):
     server_states: ServerStateLog
     history: HistoryService
     blind_periods: BlindPeriods
+    read_expiries: ReadExpiries
 
     @property
     def clusters(self) -> Clusters: ...

@@ -10,6 +10,7 @@ from zkdash.alerts.incidents import LOST, Incident
 from zkdash.common.events import Cause, EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
+from zkdash.status.application_causes import ReadExpiries
 from zkdash.status.blindness import merge_blind_periods
 from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
@@ -47,6 +48,10 @@ class OutageLog:
         self._recorder = recorder
         self._now = now
         self._started_at = now()
+
+    def provide_expiries(self, read_expiries: ReadExpiries) -> None:
+        """Let reviews see expired sessions. Without them, no outage is the cause of an application's problem."""
+        self._sources.read_expiries = read_expiries
 
     @property
     def is_incomplete(self) -> bool:
@@ -102,6 +107,11 @@ class OutageLog:
         """Return the records whose marks were set or removed last, and when that was (UTC ms)."""
         rows = await self._store.read(outage_rows.find_marked, clusters, since, limit, teams)
         return {outage_from_row(row): row["marked_at"] for row in rows}
+
+    async def find_followers(self, outage: Outage, teams: Teams, limit: int) -> list[Outage]:
+        """Return the first problems of applications that follow an outage, in the order in which they began."""
+        records = await self._read_records(outage_rows.find_followers, outage.ids, teams, limit)
+        return sorted(join_parts(records), key=lambda record: (record.started_at, record.id))
 
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
         await self._recorder.wait_for_recorded_events()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -11,6 +12,13 @@ from zkdash.apps.rules import list_running_since
 from zkdash.common.events import Cause
 from zkdash.common.spans import MINUTE_MS
 from zkdash.rules.rule import CauseGroup, Impact
+from zkdash.status.application_causes import (
+    EXPIRY_TOLERANCE_MS,
+    MAX_LOOKBACK_MS,
+    MAX_PROBLEM_DELAY_MS,
+    find_own_znodes,
+    link_to_outage,
+)
 from zkdash.status.dating import date_outage
 from zkdash.status.evidence import FAILURE_DETECTION_MS, RESTART_DETECTION_MS, SILENCE_DETECTION_MS, Evidence
 from zkdash.status.evidence_reader import Sources, add_other_clusters, read_maintenance, read_own_evidence
@@ -28,6 +36,8 @@ from zkdash.timeline.events import Event
 
 SETTLING_TIME_MS = MINUTE_MS
 """How long after an outage probes may still change its explanation."""
+_LINK_SETTLING_TIME_MS = 3 * MINUTE_MS
+"""How long after an application's problem began the explanations of its expired sessions may still change."""
 _MIN_INTERVAL_MS = 2_000
 _MAX_OVERLAPPING = 20
 NETWORK_FAULTS = (FaultLocation.UNREACHABLE, FaultLocation.ZKDASH)
@@ -42,7 +52,8 @@ class Review(NamedTuple):
 def plan_next_review(outage: Outage, now: int) -> int | None:
     """Return when to look at the evidence again (UTC ms); None if it's complete."""
     age_ms = abs(now - (outage.ended_at or outage.started_at))
-    if not outage.is_ongoing and age_ms > SETTLING_TIME_MS:
+    may_link_change = outage.follows_id is not None and not _has_link_settled(outage, now)
+    if not outage.is_ongoing and age_ms > SETTLING_TIME_MS and not may_link_change:
         return None
     if outage.fault is FaultLocation.ZKDASH:
         return now + _MIN_INTERVAL_MS  # it may be hiding a real outage
@@ -61,7 +72,40 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Re
         outage = await _keep_clear_of_previous(sources, outage, tracked.outage)
         outage = replace(outage, unmonitored_ms=await measure_unmonitored_ms(sources, outage, now))
         outage = _note_applications(sources, outage, now)
+    if outage.impact is Impact.APP_UNAVAILABLE:
+        outage = await _review_link(sources, outage, now)
     return Review(outage, began_earlier)
+
+
+def _has_link_settled(problem: Outage, now: int) -> bool:
+    return abs(now - problem.started_at) > _LINK_SETTLING_TIME_MS
+
+
+async def _review_link(sources: Sources, problem: Outage, now: int) -> Outage:
+    """Return an application's record with the outage of ZooKeeper that it follows, if there is one."""
+    if problem.is_caused and _has_link_settled(problem, now):
+        return problem  # it may outlast the evidence
+    own = find_own_znodes(problem, sources.apps.latest(problem.cluster), sources.apps.aliases)
+    if problem.is_caused and (own is None or sources.clusters.get(problem.cluster) is None):
+        return problem  # its sessions can't be told from others at the moment
+
+    began_at = await _find_start_of_first_part(sources, problem)
+    rows = await sources.store.read(
+        outage_rows.find_before_problem, problem.cluster, began_at - MAX_LOOKBACK_MS, began_at, _MAX_OVERLAPPING
+    )
+    if not rows and problem.follows_id is None:
+        return problem
+
+    since, until = began_at - MAX_PROBLEM_DELAY_MS, began_at + EXPIRY_TOLERANCE_MS
+    expiries = await sources.read_expiries(problem.cluster, since, until)
+    return await asyncio.to_thread(link_to_outage, problem, began_at, map(outage_from_row, rows), expiries, own or ())
+
+
+async def _find_start_of_first_part(sources: Sources, record: Outage) -> int:
+    if not record.is_continuation:
+        return record.started_at
+    rows = await sources.store.read(outage_rows.find_begun_by, [record.event_id])
+    return min((row["started_at"] for row in rows if row["cluster"] == record.cluster), default=record.started_at)
 
 
 def _note_applications(sources: Sources, outage: Outage, now: int) -> Outage:

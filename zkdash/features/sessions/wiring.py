@@ -7,6 +7,7 @@ from functools import partial
 from zkdash.context import App
 from zkdash.features.sessions import api, pages, queries, views
 from zkdash.features.sessions.client_finder import find_clients
+from zkdash.features.sessions.expiries import read_expiries
 from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.web.components.client_finder import CLIENT_FINDER
@@ -21,6 +22,7 @@ def setup(app: App) -> None:
     service = SessionService(app.bus, app.store, app.clusters, app.ensemble, app.server_states, app.rules)
     app.services.add(service, only_in_active_replica=True)
     app.retention.add(queries.prune, days=lambda config: config.store.keep_events_days)
+    app.outages.provide_expiries(partial(read_expiries, app.store, app.clusters, app.events))
 
     site = app.site
     site.provide(CLIENT_FINDER, partial(find_clients, site.dashboard, service))

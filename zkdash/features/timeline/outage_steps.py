@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
-from zkdash.common.words import capitalise
+from zkdash.common.words import capitalise, count
 from zkdash.features.timeline.outage_page.recording import MAX_ROWS, PROBE_MARGIN_MS, read_narrow_window
 from zkdash.status.down_periods import DownPeriod
 from zkdash.status.outage_parts import JoinedOutage
@@ -17,6 +17,7 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.timeline.events import Event
 from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, list_deliveries, sort_by_time
 from zkdash.web.components.chronology import list_entries
+from zkdash.web.core.urls import url_for_outage
 from zkdash.web.core.visibility import Visible
 
 MAX_STEPS_AT_EACH_END = 12
@@ -53,9 +54,15 @@ async def read_outage_steps(visible: Visible, outage: Outage, since: int, now: i
     entries = [*_describe_edges_of_maintenance(outage), *await _read_responses(visible, outage, window.start)]
     changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
     entries = [*list_entries(events, changes, window.start), *entries]
+    entries += map(_describe_follower, await visible.outages.find_followers(outage))
+    if outage.first_expired_at is not None:
+        text = f"{outage.expired_sessions:,} of its sessions expired"
+        entries.append(Entry(at=outage.first_expired_at, kind=EntryKind.ALERTS, text=text))
 
     period = Period(outage.started_at, outage.end_as_of(now))
     steps = await _to_steps(visible, outage.cluster, period, entries, events, is_ongoing=outage.is_ongoing)
+    if outage.application_title:  # that zkdash's own session was fine says nothing about it
+        steps = [step for step in steps if step.entry.at is not None]
     return _shorten(steps, "the report", is_cut_off=is_cut_off)
 
 
@@ -109,6 +116,13 @@ def _is_step(event: Event, outage: Outage, since: int) -> bool:
         return True
     subjects = (outage.subject, outage.subject.partition(" ")[0])  # the reader may not see its path
     return event.rule == outage.rule and (not outage.application_title or event.subject in subjects)
+
+
+def _describe_follower(problem: Outage) -> Entry:
+    text = f"The {problem.title} followed"
+    if problem.is_caused:
+        text = f"Caused the {problem.title}: {count(problem.expired_sessions, 'session')} expired"
+    return Entry(at=problem.started_at, kind=EntryKind.ALERTS, text=text, source_url=url_for_outage(problem.id))
 
 
 def _describe_edges_of_maintenance(outage: Outage) -> Iterator[Entry]:

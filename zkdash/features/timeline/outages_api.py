@@ -36,6 +36,20 @@ class RecordKind(enum.StrEnum):
         return cls.DOWNTIME if kind in OUTAGE_KINDS else cls(kind)
 
 
+class OutageLink(Fields):
+    """How an application's problem and an outage of ZooKeeper are related.
+
+    id: The id of the other record.
+    caused: Whether the outage caused the problem. Otherwise only the time fits, and the cause is unknown.
+    expired_sessions: How many of the application's sessions are known to have expired because of the outage, just
+        before the problem.
+    """
+
+    id: int
+    caused: bool
+    expired_sessions: int
+
+
 class OutageRecord(Fields, source=Outage):
     """An outage of a cluster, or an event that only looked like one. It may be corrected until a minute after its end.
 
@@ -58,12 +72,15 @@ class OutageRecord(Fields, source=Outage):
     cause: The cause in a sentence or two.
     reasons: The evidence for it, in sentences.
     event_id: The id of the event that started it, which may belong to another cluster on the same servers.
+    follows: For an application's problem, the outage of ZooKeeper during which or soon after which it began; else null.
+        It may be corrected until 3 minutes after the problem began.
     """
 
     kind: RecordKind
     lowers_uptime: bool
     unwatched: bool
     not_monitored: float
+    follows: OutageLink | None
 
 
 class OutageMarkJson(Fields, source=Marking):
@@ -105,12 +122,14 @@ class OutageDetails(OutageRecord):
     more_incidents: Whether it may have older alerts than these. At most 200 are listed.
     mark: The last change of how it counts; null if there was none.
     other_path_ids: The records of the same outage that other paths of the ensemble have, if they can be marked.
+    followed_by: The problems of applications that follow it, in the order in which they began. At most 50 are listed.
     """
 
     incident_ids: list[int]
     more_incidents: bool
     mark: OutageMarkJson | None
     other_path_ids: list[int]
+    followed_by: list[OutageLink]
 
 
 class Outages(Fields):
@@ -224,6 +243,7 @@ async def _read_details(request: web.Request) -> OutageDetails:
         more_incidents=len(alerts) == MAX_ALERTS_OF_OUTAGE,
         mark=marked and OutageMarkJson.from_object(marked, counts_as=CountsAs.of(marked.mark)),
         other_path_ids=[other.id for other in await marking.find_on_other_paths(visible, outage)],
+        followed_by=[_to_link(problem.id, problem) for problem in await visible.outages.find_followers(outage)],
     )
 
 
@@ -234,4 +254,9 @@ def _to_json(outage: Outage) -> OutageRecord:
         lowers_uptime=outage.is_downtime,
         unwatched=outage.is_unwatched,
         not_monitored=outage.unmonitored_ms / 1000,
+        follows=None if outage.follows_id is None else _to_link(outage.follows_id, outage),
     )
+
+
+def _to_link(other_id: int, problem: Outage) -> OutageLink:
+    return OutageLink(id=other_id, caused=problem.is_caused, expired_sessions=problem.expired_sessions)

@@ -11,6 +11,7 @@ from zkdash.features.sessions.losses import Loss
 from zkdash.features.sessions.views import get_visibility, read_losses
 from zkdash.features.timeline import story_report
 from zkdash.features.timeline.story_report import StoryReport
+from zkdash.status.application_causes import MAX_SESSION_TIMEOUT_MS, find_last_expiry_time
 from zkdash.status.uptime import Period
 from zkdash.timeline.events import Event
 from zkdash.web.core import ZKDASH
@@ -19,7 +20,7 @@ from zkdash.web.core.visibility import visible_to
 from zkdash.znodes.reader import ClusterReader
 
 LOST_SESSION_MARGIN_MS = 30_000
-"""How long after an outage sessions still count as lost in it. An election starts the time of each session again."""
+"""How long after an outage any session counts as lost in it. One with a long timeout does so for longer."""
 MAX_LOSSES = 50
 
 
@@ -55,9 +56,20 @@ async def read_losses_in_outage(
     if cluster is None or not cluster.config.probe or not cluster.may_see_clients():
         return None
 
-    losses = await read_losses(
-        request, cluster, MAX_LOSSES, since=period.start, until=period.end + LOST_SESSION_MARGIN_MS
-    )
+    until = find_last_expiry_time(period.end, MAX_SESSION_TIMEOUT_MS)
+    losses = await read_losses(request, cluster, MAX_LOSSES, since=period.start, until=until)
+    is_cut_off = len(losses) == MAX_LOSSES
+    losses = [loss for loss in losses if _has_begun_in_outage(loss, period.end)]
+    if is_cut_off:  # later ones may have displaced those of the outage
+        until = period.end + LOST_SESSION_MARGIN_MS
+        earlier = await read_losses(request, cluster, MAX_LOSSES, since=period.start, until=until)
+        losses = list({loss.id: loss for loss in (*losses, *earlier)}.values())[:MAX_LOSSES]
     if not losses and get_visibility(request, cluster).is_prevented_by_servers:
         return None
     return tuple(losses)
+
+
+def _has_begun_in_outage(loss: Loss, outage_ended_at: int) -> bool:
+    if loss.first < outage_ended_at + LOST_SESSION_MARGIN_MS:
+        return True
+    return any(each.ended <= find_last_expiry_time(outage_ended_at, each.timeout_ms) for each in loss.sessions)

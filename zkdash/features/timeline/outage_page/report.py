@@ -15,14 +15,17 @@ from zkdash.common.events import EventKind, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.features.notes.audiences import ScopedNote, read_outage_notes
 from zkdash.features.notes.model import PublicNote
-from zkdash.features.sessions.losses import Loss
+from zkdash.features.timeline.outage_page.expired_sessions import (
+    ExpiredSessions,
+    are_sessions_unchecked,
+    read_expired_sessions,
+)
 from zkdash.features.timeline.outage_page.figure import CHART_TITLES, Chart, Figure, build_charts, build_figure
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE
 from zkdash.features.timeline.outage_page.marking import read_marking
 from zkdash.features.timeline.outage_page.recording import Recording, read_narrow_window, read_recordings, read_window
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
 from zkdash.features.timeline.planned_work import Failure, PlannedWork, read_planned_work
-from zkdash.features.timeline.story_view import MAX_LOSSES, read_losses_in_outage
 from zkdash.history.measures import Measure
 from zkdash.rules.rule import Impact
 from zkdash.status.marks import Marking
@@ -44,7 +47,7 @@ from zkdash.web.components.applications import build_application_url, find_appli
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
-from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, Visible
+from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, MAX_FOLLOWERS, Visible
 
 MAX_CHART_SPAN_MS = 90 * DAY_MS
 """Reading metrics takes time for each day, and a wrong clock can date an outage back by decades."""
@@ -61,7 +64,7 @@ class OutageReport:
     """Whether too much happened to read all of it."""
     acknowledged: Incident | None
     clients: AffectedClients | None
-    losses: Sequence[Loss] | None
+    expired: ExpiredSessions | None
     applications: Mapping[str, str]
     """Their URLs by title."""
     alerts: Sequence[Incident] = ()
@@ -73,10 +76,15 @@ class OutageReport:
     first_notified_at: int | None = None
     marking: Marking | None = None
     planned: Sequence[PlannedWork] = ()
+    followed: Outage | None = None
+    """The outage of ZooKeeper that an application's problem follows."""
+    followers: Sequence[Outage] = ()
+    """The problems of applications that follow an outage of ZooKeeper."""
+    are_sessions_unchecked: bool = False
 
     @property
-    def may_have_more_losses(self) -> bool:
-        return len(self.losses or ()) == MAX_LOSSES
+    def may_have_more_followers(self) -> bool:
+        return sum(len(each.ids) for each in self.followers) == MAX_FOLLOWERS
 
     @property
     def may_have_more_alerts(self) -> bool:
@@ -114,7 +122,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         has_gap=len(recordings) > 1,
         acknowledged=None if is_story else _find_acknowledged(alerts),
         clients=await _read_clients(visible, outage, now, stored_servers),
-        losses=await read_losses_in_outage(request, cluster, Period(outage.started_at, outage.end_as_of(now))),
+        expired=await read_expired_sessions(request, cluster, outage, now),
         applications=_list_applications(visible, outage, alerts, related),
         alerts=listed_alerts,
         related=related,
@@ -123,6 +131,9 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         first_notified_at=notifications.first_sent_at,
         marking=await read_marking(request, outage),
         planned=planned.get(outage.id, ()),
+        followed=None if outage.follows_id is None else await visible.outages.get(outage.follows_id),
+        followers=await visible.outages.find_followers(outage),
+        are_sessions_unchecked=cluster is not None and are_sessions_unchecked(request, cluster),
     )
 
 

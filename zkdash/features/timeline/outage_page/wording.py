@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.clock import format_duration
 from zkdash.features.timeline.outage_page.marking import CountsAs
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
-from zkdash.web.components.outage import EXCUSE_BY_KIND, choose_outage_symbol, name_excuse
+from zkdash.web.components.outage import EXCUSE_BY_KIND, choose_outage_symbol, format_heading, name_excuse
 from zkdash.web.core.words import explain_incident
 
 _IMPACT_WORDS = {
@@ -20,6 +21,7 @@ _IMPACT_WORDS = {
     Impact.DATA_LOST: "Data that clients had written is missing.",
     Impact.APP_UNAVAILABLE: "Full or partial outage of an application that uses this cluster.",
 }
+_MIN_DELAY_MS = 1_000
 _MEASURED_NAMES = {Impact.DATA_LOST: "Data loss", Impact.APP_UNAVAILABLE: "Application problem"}
 
 
@@ -27,6 +29,24 @@ _MEASURED_NAMES = {Impact.DATA_LOST: "Data loss", Impact.APP_UNAVAILABLE: "Appli
 class Badge:
     text: str
     symbol: str
+
+
+@dataclass(frozen=True, slots=True)
+class LinkWords:
+    """The parts of the sentences about the outage that an application's problem follows."""
+
+    outage: str
+    """Such as "no quorum for 23 s"."""
+    delay: str
+    """From its end to the first expired session if it's the cause, or else to the problem; "" if that's no time."""
+
+
+def describe_link(problem: Outage, followed: Outage) -> LinkWords:
+    at = problem.first_expired_at or problem.started_at
+    delay_ms = at - followed.end_as_of(at)
+    is_start_known = problem.is_caused or not problem.is_continuation
+    has_delay = is_start_known and delay_ms >= _MIN_DELAY_MS and not (followed.is_unwatched or followed.is_continued)
+    return LinkWords(format_heading(followed).lower(), format_duration(delay_ms) if has_delay else "")
 
 
 def choose_badge(outage: Outage) -> Badge:

@@ -22,6 +22,7 @@ from zkdash.znodes.reader import ClusterReader
 LOST_SESSION_MARGIN_MS = 30_000
 """How long after an outage any session counts as lost in it. One with a long timeout does so for longer."""
 MAX_LOSSES = 50
+_USUAL_MAX_TIMEOUT_MS = 40_000
 
 
 async def require_event(request: web.Request) -> Event:
@@ -61,8 +62,10 @@ async def read_losses_in_outage(
     is_cut_off = len(losses) == MAX_LOSSES
     losses = [loss for loss in losses if _has_begun_in_outage(loss, period.end)]
     if is_cut_off:  # later ones may have displaced those of the outage
-        until = period.end + LOST_SESSION_MARGIN_MS
+        until = find_last_expiry_time(period.end, _USUAL_MAX_TIMEOUT_MS)
         earlier = await read_losses(request, cluster, MAX_LOSSES, since=period.start, until=until)
+        if len(earlier) < MAX_LOSSES:  # a full list tells its readers that there may be more
+            earlier = [loss for loss in earlier if _has_begun_in_outage(loss, period.end)]
         losses = list({loss.id: loss for loss in (*losses, *earlier)}.values())[:MAX_LOSSES]
     if not losses and get_visibility(request, cluster).is_prevented_by_servers:
         return None

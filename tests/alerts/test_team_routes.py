@@ -365,6 +365,7 @@ async def test_upgrade_during_an_outage_of_an_application_sends_nothing_twice(tm
                     f"UPDATE {table} SET reason_phrases = json_set(reason_phrases, '$.phrases[0].path', '/')"  # noqa: S608 - our own names
                     " WHERE reason_phrases <> ''"
                 )
+            database.execute("DROP INDEX ix_server_changes_roles")
             database.execute("DROP INDEX ix_outages_followers")
             for column in ("follows_id", "follows_started_at", "expired_sessions", "first_expired_at"):
                 database.execute(f"ALTER TABLE outages DROP COLUMN {column}")

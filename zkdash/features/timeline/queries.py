@@ -17,18 +17,18 @@ from sqlalchemy import (
     literal,
     or_,
     select,
+    text,
     union_all,
 )
 
 from zkdash.store.periods import SharedRows, is_shared
 from zkdash.store.queries import fetch, fetch_together, select_distinct, split_by_end
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection, incidents, losses, outages, probed_servers, server_changes
+from zkdash.store.schema import IS_ROLE_CHANGE, Connection, incidents, losses, outages, probed_servers, server_changes
 from zkdash.store.server_history import select_last_state_changes
 
 _CLUSTER = bindparam("cluster", type_=Text)
 _SINCE, _UNTIL = bindparam("since", type_=BigInteger), bindparam("until", type_=BigInteger)
-_WRITING_ROLES = ("leader", "standalone")
 _ID_LIMIT = literal(2**32, BigInteger)
 _SELECT_STORED_SERVERS = select(probed_servers).where(probed_servers.c.cluster == _CLUSTER)
 _change = server_changes.c
@@ -105,8 +105,7 @@ def _select_longest_records() -> Select[Any]:
 @cache
 def _select_role_changes() -> Select[Any]:
     is_in_range = (_change.at > _SINCE) & (_change.at <= bindparam("changes_until", type_=BigInteger))
-    is_about_role = or_(*(column == role for column in (_change.now, _change.was) for role in _WRITING_ROLES))
-    query = select(server_changes).where(_change.cluster == _CLUSTER, is_in_range, is_about_role)
+    query = select(server_changes).where(_change.cluster == _CLUSTER, is_in_range, text(f"({IS_ROLE_CHANGE})"))
     return query.order_by(_change.at.desc()).limit(bindparam("max_changes", type_=Integer))
 
 

@@ -15,13 +15,15 @@ import sys
 import tempfile
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 
-from tests.chaos.scoring import Episode, Observed, find_mistakes, get_span
+from tests.chaos.scoring import Episode, Observed, check_verdict, find_mistakes, get_span
 from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
@@ -30,6 +32,7 @@ from zkdash.demo import LOOPBACK, wait_until
 from zkdash.demo.servers import START_TIMEOUT_S
 
 MINUTES_PER_DECK = 12
+RANDOM_RANGES = 200
 DECK = (
     *(f"{verb}_{whom}" for verb in ("kill", "freeze") for whom in ("follower", "leader", "followers", "two")),
     "rolling_restart",
@@ -158,6 +161,22 @@ class Match:
         titles = [(hit.at + clock_offset_s, hit.json()["data"]["title"]) for hit in self._sink.hits]
         return Observed(sorted(self._writes), records[::-1], titles)
 
+    def ask_for_verdicts(self, episodes: Sequence[Episode], observed: Observed) -> Iterator[str]:
+        """Yield the mistakes in random ranges, in each episode, and in an hour before zkdash was started."""
+        first, last = episodes[0].start - CALM_S / 2, episodes[-1].end
+        ranges = [(first - 7200, first - 3600), *((each.start - 1, each.end + 1) for each in episodes)]
+        for _ in range(RANDOM_RANGES):
+            start = self._random.uniform(first, last)
+            ranges.append((start, start + 10 * 30 ** self._random.random()))
+
+        verdicts = Counter()
+        for start, end in ranges:
+            since, until = (datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds") for at in (start, end))
+            answer = self._dash.api("/clusters/c/retrospect", **{"from": since, "to": until})
+            verdicts[answer["verdict"]] += 1
+            yield from check_verdict(answer, start, end, episodes, observed)
+        print(f"verdicts: {dict(verdicts)}")
+
 
 def _is_listening(server: ZooKeeperServer) -> bool:
     with socket.socket() as connection:
@@ -183,7 +202,11 @@ def play_match(seed: int, *, minutes: float, words: str = "*", names: Sequence[s
         for episode in episodes:
             _print_episode(episode, observed)
             mistakes += [f"{episode.name}: {mistake}" for mistake in find_mistakes(episode, observed)]
-        print("\n".join(mistakes) or "no outage was missed, invented, misnamed or misdated", flush=True)
+        mistakes += match.ask_for_verdicts(episodes, observed)
+        print(
+            "\n".join(mistakes) or "no outage was missed, invented, misnamed or misdated, and no verdict was wrong",
+            flush=True,
+        )
     return mistakes
 
 

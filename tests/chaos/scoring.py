@@ -14,6 +14,8 @@ MUST_NOTIFY_S = 25
 EDGE_ERROR_S = 3
 _MIN_GAP_S = 1
 _HARMLESS_GAP_S = 3
+_HARMLESS_EPISODES = ("kill_follower", "cut", "cut_briefly", "restart_zkdash")
+"""A frozen follower may cost its clients their sessions."""
 _NAME_BY_WORDS = {"has no quorum": "No quorum", "has quorum again": "No quorum", "stalled": "Writes stalled"}
 _NAME_BY_WORDS |= {"is unreachable": "Unreachable", "is connected again": "Unreachable"}
 
@@ -78,6 +80,26 @@ def find_mistakes(episode: Episode, observed: Observed) -> Iterator[str]:
         yield "silent: nothing critical was sent"
     if down_s < _HARMLESS_GAP_S and not is_cut_off and titles:
         yield f"noise: {titles}"
+
+
+def check_verdict(
+    answer: dict[str, Any], start: float, end: float, episodes: Sequence[Episode], observed: Observed
+) -> Iterator[str]:
+    """Compare the answer to "Was it ZooKeeper?" for a range with the writes in it and around it."""
+    gaps = [gap for gap in pairwise(observed.writes) if gap[1] - gap[0] > _MIN_GAP_S]
+    is_down = any(since < end - EDGE_ERROR_S and until > start + EDGE_ERROR_S for since, until in gaps)
+    nearby = [each for each in episodes if each.start < end + EDGE_ERROR_S and each.end > start]
+    is_calm = all(each.name in _HARMLESS_EPISODES for each in nearby)
+    has_whole_cut = any(each.name == "cut" and start < each.start and each.end < end for each in nearby)
+    is_unseen = has_whole_cut or end < observed.writes[0]
+
+    says = f"{answer['title']!r} from {answer['since']} to {answer['until']}"
+    if answer["verdict"] == "no-sign" and is_down:
+        yield f"denied: {says}, but no client could write for a while"
+    if answer["verdict"] == "no-sign" and is_unseen:
+        yield f"unseen: {says}, but zkdash didn't see all of it"
+    if answer["verdict"] == "trouble" and is_calm and not is_down:
+        yield f"invented: {says}, but the ensemble kept serving: {answer}"
 
 
 def _check_outage(

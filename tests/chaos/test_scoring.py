@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.chaos.scoring import Episode, Observed, find_mistakes
+from tests.chaos.scoring import Episode, Observed, check_verdict, find_mistakes
 
 EPISODE = Episode("kill_two", 100, 160, victims=("zk1", "zk2"), fault="ensemble")
 ALL_WRITES = [at / 10 for at in range(900, 1700)]
@@ -38,3 +38,19 @@ def record(start=101, end=131, **changes):
 )
 def test_mistakes_are_found(observed, mistakes):
     assert [mistake.partition(":")[0] for mistake in find_mistakes(EPISODE, observed)] == mistakes
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "verdict", "mistakes"),
+    [
+        (110, 120, "trouble", []),
+        (161, 169, "no-sign", []),
+        (110, 120, "no-sign", ["denied"]),
+        (161, 169, "trouble", ["invented"]),
+        (0, 50, "no-sign", ["unseen"]),
+    ],
+)
+def test_wrong_verdicts_are_found(start, end, verdict, mistakes):
+    answer = {"verdict": verdict, "title": "", "since": "", "until": ""}
+    found = check_verdict(answer, start, end, [EPISODE], Observed(WITH_GAP, [], []))
+    assert [mistake.partition(":")[0] for mistake in found] == mistakes

@@ -15,6 +15,8 @@ _CALM_MARGIN_S = 15
 """An edge that probes couldn't date is that of the session."""
 _LATE_ALERT_S = 60
 """Only full probes show pauses and expired sessions."""
+_SHORTEST_HANG_S = 8
+"""A server that hangs for less may answer every probe and check in time."""
 _LONG_GAP_S = 20
 _RECONNECT_S = 30
 
@@ -39,6 +41,8 @@ def choose_ranges(outcome: Outcome, seed: int) -> list[Span]:
 
 def judge_retrospects(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     unseen = truth.stopped | truth.cut | ~truth.story
+    hangs = truth.frozen | truth.stalled
+    down = Spans(span for span in truth.down if span.length >= _SHORTEST_HANG_S or not hangs.within(*span))
     harm = truth.down.widen(_CALM_MARGIN_S, _CALM_MARGIN_S)
     harm |= (truth.facts["pausing"] | truth.facts["expiring"]).widen(_CALM_MARGIN_S, _LATE_ALERT_S)
     may_be_unseen = (unseen | truth.frozen | truth.facts["disk full"]).widen(_CALM_MARGIN_S, _RECONNECT_S)
@@ -47,10 +51,8 @@ def judge_retrospects(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
         says = f'"{answer["title"]}" {span}: ' + " ".join(answer[row]["sentence"] for row in _ROWS)
         core = Spans([(span.start + _EDGE_S, span.end - _EDGE_S)])
         is_calm = not harm.within(*span)
-        if answer["verdict"] == "no-sign" and truth.down & core:
-            yield Finding(
-                "trouble-denied", span.end, f"{says}, but clients couldn't write {next(iter(truth.down & core))}"
-            )
+        if answer["verdict"] == "no-sign" and down & core:
+            yield Finding("trouble-denied", span.end, f"{says}, but clients couldn't write {next(iter(down & core))}")
         if answer["verdict"] == "no-sign" and (unseen & core).at_least(_LONG_GAP_S):
             yield Finding("gap-denied", span.end, f"{says}, but zkdash didn't see all of it")
         if answer["verdict"] == "trouble" and is_calm:

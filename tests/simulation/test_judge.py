@@ -138,6 +138,21 @@ def test_alertmanager_that_gets_no_ends(outcome):
 # Wrong or imprecise
 
 
+@pytest.mark.parametrize(
+    ("span", "verdict", "rule"),
+    [
+        (Span(30, 60), "no-sign", "trouble-denied"),
+        (Span(-3600, -60), "no-sign", "gap-denied"),
+        (Span(120, 124), "trouble", "trouble-invented"),
+        (Span(120, 124), "partly-monitored", "gap-invented"),
+    ],
+)
+def test_wrong_verdict_on_a_range(outcome, span, verdict, rule):
+    asked = outcome.retrospects[0]
+    outcome.retrospects = [asked._replace(span=span, answer=asked.answer | {"verdict": verdict})]
+    assert list_broken_rules(outcome) == {rule}
+
+
 def list_grades(outcome):
     return {(finding.grade, finding.rule) for finding in judge(outcome)}
 

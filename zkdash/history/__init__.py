@@ -7,6 +7,8 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import batched
 from typing import TYPE_CHECKING, Any
 
+from cachetools import LRUCache
+
 from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import now_ms
@@ -15,7 +17,7 @@ from zkdash.common.priority import give_way
 from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
-from zkdash.history import lines, rollups
+from zkdash.history import build_up, lines, rollups
 from zkdash.history.measures import Measure
 from zkdash.history.rollups import QUARTER_MS
 from zkdash.history.rows import sample_to_row, to_storable_name
@@ -41,6 +43,8 @@ _FIRST_UPKEEP_DELAY_S = 20.0  # when zkdash starts, loading pages has priority
 _MAX_POINTS = 2000
 _CLUSTERS_PER_QUERY = 10
 """The rows of many more would take much memory, and hold up the event loop."""
+_MAX_CACHED_BUILD_UPS = 200
+_WRITTEN_WITHIN_MS = round(1000 * GATHER_S) + 1000
 
 
 class HistoryService(Service):
@@ -81,6 +85,7 @@ class HistoryService(Service):
         self._upkeep = Upkeep(store, config, now)
         self._last_states: dict[tuple[str, str], tuple[bool, str]] = {}
         """Whether each server was serving, and its role, by cluster and server."""
+        self._build_ups: LRUCache[tuple[str, int], list[build_up.Growth]] = LRUCache(_MAX_CACHED_BUILD_UPS)
         self._due = Wakeup()
         self._upkeep_task: asyncio.Task[None] | None = None
         self._is_recording = False
@@ -229,6 +234,41 @@ class HistoryService(Service):
             await give_way()
             lines_by_cluster |= await asyncio.to_thread(lines.build_lines, query, await self._store.read(read, batch))
         return lines_by_cluster
+
+    async def find_build_up(self, cluster: str, failed_at: int) -> Sequence[build_up.Growth]:
+        """Return what had grown unusually before a failure (UTC ms).
+
+        It leaves out the last seconds, which may not be written yet. So the result stays the same, and is cached.
+        """
+        growths = self._build_ups.get((cluster, failed_at))
+        if growths is None:
+            points_by_metric = await self._read_large_metrics(cluster, failed_at - _WRITTEN_WITHIN_MS)
+            found = (build_up.find_growth(metric, points) for metric, points in points_by_metric.items())
+            growths = [growth for growth in found if growth is not None]
+            if not self.trouble:
+                self._build_ups[cluster, failed_at] = growths
+        return growths
+
+    async def _read_large_metrics(self, cluster: str, end: int) -> dict[str, list[build_up.Point]]:
+        """Return the history up to `end` of the metrics that were then high enough to have grown much."""
+        stored_servers = await self.find_servers(cluster)
+        points_by_metric: dict[str, list[build_up.Point]] = {metric: [] for metric in build_up.MIN_GROWTH_BY_METRIC}
+        until = end
+        for lookback_ms in build_up.LOOKBACKS_MS:
+            measures, since = list(map(Measure, points_by_metric)), end - lookback_ms
+            found = await self.read_lines([cluster], measures, since=since, until=until, stored_servers=stored_servers)
+            for metric, line in found[cluster].items():
+                points_by_metric[metric][:0] = build_up.list_points(line, until)
+
+            points_by_metric = {
+                metric: points
+                for metric, points in points_by_metric.items()
+                if points and points[-1].value >= build_up.MIN_GROWTH_BY_METRIC[metric]
+            }
+            if not points_by_metric:
+                break
+            until = since
+        return points_by_metric
 
     def size(self) -> HistorySize:
         """The size of the history at the last check."""

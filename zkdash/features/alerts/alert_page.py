@@ -8,7 +8,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, get_cause_name, group_by_cause
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import SERVER_DOWN, Incident
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.features.alerts.alert_card import build_alert_card, describe_what_was_seen
@@ -30,6 +30,7 @@ from zkdash.web.components.alert_history import (
     sort_by_time,
 )
 from zkdash.web.components.applications import build_application_url
+from zkdash.web.components.build_up import BuildUp, read_build_up
 from zkdash.web.components.chronology import SAME_FACT_MS, list_alert_entries, list_entries
 from zkdash.web.components.open_alerts import name_servers_of_alerts
 from zkdash.web.core import ZKDASH, forms
@@ -85,6 +86,7 @@ async def render_alert_page(
         recurrence=await _find_recurrence(alerts, incident),
         still_firing=next((each for each in group.incidents if each.is_open and not is_momentary(each.rule)), None),
         # Below it
+        build_up=await read_or_none(dashboard, _read_build_up(visible, incident)),
         notifications=notifications,
         deliveries=await read_or_none(dashboard, _read_deliveries(request, incident, notifications)),
         activity=await read_or_none(dashboard, _read_activity(visible, incident, problem)),
@@ -124,6 +126,12 @@ def keep_simultaneous(group: IncidentGroup, alert: Incident) -> IncidentGroup:
         return other.id == alert.id or (began_in_time and other.resolved_at > alert.began_at)
 
     return IncidentGroup(tuple(filter(belongs, group.incidents)))
+
+
+async def _read_build_up(visible: Visible, incident: Incident) -> BuildUp | None:
+    if incident.rule != SERVER_DOWN or incident.is_unproven:
+        return None
+    return await read_build_up(visible, incident.cluster, incident.began_at)
 
 
 async def _read_deliveries(

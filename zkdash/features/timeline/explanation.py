@@ -28,6 +28,7 @@ from zkdash.web.components.alert_history import (
     list_deliveries,
     read_notification_history,
 )
+from zkdash.web.components.build_up import BuildUp, read_build_up
 from zkdash.web.components.notified import describe_delivery
 from zkdash.web.core.visibility import Visible
 
@@ -53,6 +54,7 @@ class Explanation:
     impact: str = ""
     notified: Sequence[NotifiedLine] = ()
     alert_id: int | None = None
+    build_up: BuildUp | None = None
 
 
 async def read_explanation(visible: Visible, row: OutageRow | DownRow, now: int) -> Explanation:
@@ -89,6 +91,7 @@ async def _explain_absence(visible: Visible, row: DownRow) -> Explanation:
         impact=row.impact,
         notified=_list_notified(visible, history, time, is_ongoing=row.is_ongoing),
         alert_id=alerts[0].id if alerts else None,
+        build_up=None if row.has_unknown_start else await read_build_up(visible, row.cluster, row.started_at),
     )
 
 

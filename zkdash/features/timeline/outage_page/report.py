@@ -41,6 +41,7 @@ from zkdash.web.components.alert_history import (
     sort_by_time,
 )
 from zkdash.web.components.applications import build_application_url, find_application, visible_applications
+from zkdash.web.components.build_up import BuildUp, read_build_up_of_outage
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
@@ -73,6 +74,7 @@ class OutageReport:
     first_notified_at: int | None = None
     marking: Marking | None = None
     planned: Sequence[PlannedWork] = ()
+    build_up: BuildUp | None = None
 
     @property
     def may_have_more_losses(self) -> bool:
@@ -122,6 +124,7 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         disconnect=None if is_for_share_link(request) else _find_disconnect(recordings[0], outage),
         first_notified_at=notifications.first_sent_at,
         marking=await read_marking(request, outage),
+        build_up=await read_build_up_of_outage(visible, outage),
         planned=planned.get(outage.id, ()),
     )
 

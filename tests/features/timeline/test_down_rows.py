@@ -15,10 +15,12 @@ from tests.support.website.site import message, message_with, running_site
 from tests.support.website.trouble import disconnect_briefly, record_servers, report_server, set_servers
 from zkdash.access.permissions import Role
 from zkdash.access.policies import CURRENT_EDITION, FOURTH_EDITION
+from zkdash.alerts.rolling_restart import REASON, RULES
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Severity
 from zkdash.features.timeline import outage_list
+from zkdash.features.timeline.session_trail import SessionState, Trail
 
 pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 
@@ -159,3 +161,29 @@ async def test_pane_says_that_no_receiver_gets_a_warning(site):
     await report_server(site, "a", "server-down", "zk3:2181", Severity.WARNING)
 
     assert "Notified Nobody. No receiver gets this alert." in await read(site)
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+async def test_rolling_restart_is_not_folded_into_the_failures_before_it(site, is_planned):
+    for _ in range(4):
+        await stop_server(site)
+        await start_server(site)
+    if is_planned:
+        draft = SilenceDraft(Matchers(("a",), rules=RULES), REASON, "ada", ends_at=now_ms() + 60_000)
+        await site.platform.alerts.actions.add_silence(draft)
+    await stop_server(site)
+    await start_server(site)
+
+    page = await site.text("/timeline")
+
+    rows = [Page(row).line for row in re.findall(r'<li class="episode.*?</li>', page, re.DOTALL)]
+    assert ["Rolling restart by ada" in row for row in rows] == ([True, False] if is_planned else [False])
+    assert f"zk3 was down {4 if is_planned else 5} times" in rows[-1]
+
+
+async def test_gap_of_milliseconds_is_not_given_in_them(site, monkeypatch):
+    states = [SessionState("unknown", 11), SessionState("suspended", 12), SessionState("unknown", 5000)]
+    monkeypatch.setattr(outage_list, "build_trail", lambda *_: Trail(states))
+    await stop_server(site)
+
+    assert "Not monitored for under 1 s SUSPENDED 12 ms Not monitored for 5" in await read(site)

@@ -406,6 +406,17 @@ async def test_removed_cluster_keeps_its_lane_and_outages_for_those_who_may_see_
     assert 'id="lanes-row-a"' not in await site.text("/timeline")
 
 
+async def test_timeline_without_clusters_has_either_their_outages_or_asks_for_one(site):
+    await lose(site)
+    site.remove("a")
+    site.remove("zqother")
+    await site.settled()
+
+    timeline = await site.text("/timeline")
+    assert ('id="outage-1"' in timeline, "No clusters configured" in timeline) == (True, False)
+    assert "No clusters configured" in await site.text("/timeline?from=2020-01-01T00:00Z&to=2020-01-02T00:00Z")
+
+
 async def test_report_keeps_the_concurrent_outage_of_a_removed_cluster(site):
     await lose(site)
     await lose(site, "zqother")

@@ -8,7 +8,8 @@ from tests.support.builders.observations import T0
 from tests.support.builders.planning import silence
 from zkdash.alerts.rolling_restart import RULES
 from zkdash.common.tags import ClusterIdentity
-from zkdash.features.timeline.planned_work import Failure, find_planned_work
+from zkdash.features.timeline.outage_rows import OutageRow
+from zkdash.features.timeline.planned_work import Failure, find_planned_work, split_by_work
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
@@ -69,3 +70,13 @@ def test_maintenance_has_the_time_at_which_it_really_ended():
 
     assert (active.title, active.author, active.reason, active.end) == ("Maintenance of zk3", "ada", "upgrade", None)
     assert (ended.end, ended.is_partial) == (T0 + 150_000, True)
+
+
+@pytest.mark.parametrize(("planned_count", "sizes"), [(0, [8]), (2, [6, 1, 1]), (4, [4, 4]), (8, [8])])
+def test_repeated_outages_are_split_where_planned_work_begins(planned_count, sizes):
+    outages = tuple(replace(LOSS, id=number) for number in range(8))
+    work = {outage: {1} for outage in outages[8 - planned_count :]}
+
+    rows = split_by_work([OutageRow(outages, {})], work)
+
+    assert [len(row.outages) for row in rows] == sizes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.common.clock import format_duration
@@ -209,9 +209,16 @@ def find_explained(disconnects: Iterable[Outage], periods: Mapping[str, Sequence
 
 
 def build_down_rows(
-    periods: Iterable[DownPeriod], disconnects: Sequence[Outage], labels: Mapping[str, str], repeats_within_ms: int
+    periods: Iterable[DownPeriod],
+    disconnects: Sequence[Outage],
+    labels: Mapping[str, str],
+    repeats_within_ms: int,
+    get_work: Callable[[DownPeriod], object] = lambda _period: None,
 ) -> list[DownRow]:
-    """Return the rows of periods that are in order for each cluster. The paths of an ensemble share a row."""
+    """Return the rows of periods that are in order for each cluster. The paths of an ensemble share a row.
+
+    Periods are only folded if they are part of the same planned work, or of none.
+    """
     periods_by_cluster: dict[str, list[DownPeriod]] = {}
     for period in periods:
         periods_by_cluster.setdefault(period.cluster, []).append(period)
@@ -219,7 +226,7 @@ def build_down_rows(
     row_by_fact: dict[object, DownRow] = {}
     for cluster in sorted(periods_by_cluster):
         own_disconnects = [each for each in disconnects if each.cluster == cluster]
-        for run in _fold_repeats(periods_by_cluster[cluster], repeats_within_ms):
+        for run in _fold_repeats(periods_by_cluster[cluster], repeats_within_ms, get_work):
             start, end = run[0].start, run[-1].end
             until = max(end, run[-1].absences[-1].start + SAME_MOMENT_MS)
             within = tuple(each for each in own_disconnects if start - SAME_MOMENT_MS <= each.started_at <= until)
@@ -230,10 +237,20 @@ def build_down_rows(
     return list(row_by_fact.values())
 
 
-def _fold_repeats(periods: Sequence[DownPeriod], max_gap_ms: int) -> list[list[DownPeriod]]:
+def list_foldable(periods: Sequence[DownPeriod], repeats_within_ms: int) -> list[DownPeriod]:
+    """Return those of a cluster's periods that would share a row if nothing was planned."""
+    runs = _fold_repeats(periods, repeats_within_ms, get_work=lambda _period: None)
+    return [period for run in runs if len(run) > 1 for period in run]
+
+
+def _fold_repeats(
+    periods: Sequence[DownPeriod], max_gap_ms: int, get_work: Callable[[DownPeriod], object]
+) -> list[list[DownPeriod]]:
     runs: list[list[DownPeriod]] = []
     for period in periods:
-        if not runs or period.is_ongoing or period.start - runs[-1][-1].end >= max_gap_ms:
+        last = runs[-1][-1] if runs else None
+        is_repeat = last is not None and period.start - last.end < max_gap_ms and get_work(period) == get_work(last)
+        if period.is_ongoing or not is_repeat:
             runs.append([])
         runs[-1].append(period)
 

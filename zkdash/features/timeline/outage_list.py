@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
+from zkdash.common.clock import now_ms
 from zkdash.common.events import State
 from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS
@@ -19,10 +20,17 @@ from zkdash.features.timeline.down_rows import (
     describe_lead_up,
     find_explained,
     join_with_outages,
+    list_foldable,
 )
 from zkdash.features.timeline.explanation import Explanation, read_election_results, read_explanation
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
-from zkdash.features.timeline.planned_work import PlannedWork, list_failures, read_planned_work
+from zkdash.features.timeline.planned_work import (
+    PlannedWork,
+    list_failures,
+    read_planned_work,
+    read_work_of_repeats,
+    split_by_work,
+)
 from zkdash.features.timeline.session_trail import MinorLines, Trail, build_trail, read_minor_lines, slice_lane
 from zkdash.status.down_periods import SAME_MOMENT_MS, DownPeriod
 from zkdash.status.outage_counts import PeriodsByKind, count_records, keep_one_for_each_failure
@@ -174,9 +182,12 @@ async def read_outages_of_period(
         repeats_within_ms=repeats_within_ms if len(sessions) > 1 else 0,
         cut_ids=cut_ids,
     )
+    foldable = chain.from_iterable(list_foldable(each, repeats_within_ms) for each in period.down_periods.values())
+    work = await read_work_of_repeats(visible, rows, foldable, now_ms())
+    rows = split_by_work(rows, work)
     rows, other_periods = join_with_outages(rows, chain.from_iterable(period.down_periods.values()))
     labels = {name: visible.clusters.label(name) for name in period.down_periods}
-    down_rows = build_down_rows(other_periods, period.explained, labels, repeats_within_ms)
+    down_rows = build_down_rows(other_periods, period.explained, labels, repeats_within_ms, work.get)
     return replace(period, rows=rows, down_rows=down_rows)
 
 

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import groupby
 
 from zkdash.alerts.incidents import SUSPENDED
 from zkdash.alerts.rolling_restart import REASON, is_rolling_restart
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.events import Severity
+from zkdash.common.priority import in_slices
 from zkdash.common.words import listed
 from zkdash.features.timeline.down_rows import DownRow
-from zkdash.features.timeline.outage_rows import OutageRow
+from zkdash.features.timeline.outage_rows import MIN_REPEATS_TO_FOLD, OutageRow
 from zkdash.rules.rule import Impact
-from zkdash.status.down_periods import SAME_MOMENT_MS
+from zkdash.status.down_periods import SAME_MOMENT_MS, DownPeriod
 from zkdash.status.maintenance import list_occurrences
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period, PeriodIndex, merge_periods
@@ -42,6 +44,11 @@ class Failure:
     def of_outage(cls, outage: Outage, now: int) -> Failure:
         return cls(outage.cluster, Period(outage.started_at, outage.end_as_of(now)), outage.is_ongoing, outage=outage)
 
+    @classmethod
+    def of_down_period(cls, period: DownPeriod) -> Failure:
+        servers = {absence.server for absence in period.absences}
+        return cls(period.cluster, Period(period.start, period.end), period.is_ongoing, servers)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedWork:
@@ -61,12 +68,37 @@ class PlannedWork:
 def list_failures(row: OutageRow | DownRow, now: int) -> list[Failure]:
     if isinstance(row, OutageRow):
         return [Failure.of_outage(outage, now) for outage in row.outages]
+    return list(map(Failure.of_down_period, row.periods))
 
-    failures = []
-    for period in row.periods:
-        servers = {absence.server for absence in period.absences}
-        failures.append(Failure(period.cluster, Period(period.start, period.end), period.is_ongoing, servers))
-    return failures
+
+async def read_work_of_repeats(
+    visible: Visible, rows: Iterable[OutageRow], foldable: Iterable[DownPeriod], now: int
+) -> dict[Outage | DownPeriod, set[int]]:
+    """Return the ids of the silences in which each failure began that may be folded. Raises StoreUnavailable."""
+    failures: dict[Outage | DownPeriod, list[Failure]] = {each: [Failure.of_down_period(each)] for each in foldable}
+    for row in rows:
+        if row.is_repeated:
+            failures |= {outage: [Failure.of_outage(outage, now)] for outage in row.outages}
+
+    ids_by_failure = {}
+    for key, works in (await read_planned_work(visible, failures, now)).items():
+        (failure,) = failures[key]
+        ids_by_failure[key] = {work.silence_id for work in works if work.start <= failure.period.start}
+    return ids_by_failure
+
+
+def split_by_work(rows: Iterable[OutageRow], work: Mapping[Outage | DownPeriod, set[int]]) -> list[OutageRow]:
+    """Split folded rows where planned work began or ended. `work` is from `read_work_of_repeats`."""
+    split = []
+    for row in rows:
+        if not row.is_repeated:
+            split.append(row)
+            continue
+        for _silence_ids, outages in groupby(row.outages, key=work.get):
+            run = tuple(outages)
+            part = replace(row, outages=run, may_lack_older=row.may_lack_older and run[0] is row.first)
+            split += [part] if len(run) >= MIN_REPEATS_TO_FOLD else part.split(len(run))
+    return split
 
 
 async def read_planned_work[Key](
@@ -83,7 +115,7 @@ async def read_planned_work[Key](
     server_names = {name: name_servers_of_cluster(visible.unfiltered, name) for name in clusters}
     return {
         key: find_planned_work(silences, group, identities=identities, server_names=server_names, now=now)
-        for key, group in failures_by_key.items()
+        async for key, group in in_slices(failures_by_key.items())
     }
 
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass
+
 from aiohttp import web
 
 from zkdash.access.permissions import find_reason_against_silencing
@@ -14,11 +17,17 @@ from zkdash.features.clusters.servers import ServerRow, build_row
 from zkdash.features.forecast.pages import FORECASTS
 from zkdash.features.restart.advice import MAX_RESTART_DURATION_MS, advise
 from zkdash.features.restart.service import is_for_restart
+from zkdash.features.sessions.views import read_losses
+from zkdash.status.outage_parts import join_parts
+from zkdash.status.outages import Outage
 from zkdash.status.wording import describe_zookeeper
+from zkdash.store.outages import OUTAGE_KINDS, OutageFilter, OutageKind
 from zkdash.web.components.applications import build_application_url, visible_applications
+from zkdash.web.components.outage import format_heading
 from zkdash.web.components.sparkline import build_latency_sparkline
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.forms import submit_action
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import check_for_unknown_parameters
@@ -26,6 +35,18 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
+
+_MAX_OUTAGES = 20
+_MAX_LOSSES = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Harm:
+    """What clients have suffered since a rolling restart began. The outages are the latest, oldest first."""
+
+    outages: Sequence[Outage]
+    expired_count: int
+    may_have_more_expired: bool
 
 
 async def show_restart(request: web.Request) -> web.Response:
@@ -38,6 +59,7 @@ async def show_restart(request: web.Request) -> web.Response:
     silence = next((silence for silence in silences if is_for_restart(silence, cluster.name)), None)
     began_at = now_ms() if silence is None else silence.starts_at
 
+    harm = None if silence is None else await read_or_none(request.app[ZKDASH], _read_harm(request, cluster, began_at))
     blocker = await request.app[FORECASTS].find_restart_blocker(cluster.name)
     status = request.app[ZKDASH].ensemble.latest(cluster.name)
     return render(
@@ -46,6 +68,8 @@ async def show_restart(request: web.Request) -> web.Response:
         cluster=cluster,
         silence=silence,
         advice=None if status is None else advise(status, began_at, blocker),
+        harm=harm,
+        format_heading=format_heading,
         row_by_server={} if status is None else _build_server_rows(status),
         quorum=describe_zookeeper(visible.status.get(cluster.name)).sentence,
         is_standalone=status is not None and bool(status.verdict.standalone),
@@ -54,6 +78,17 @@ async def show_restart(request: web.Request) -> web.Response:
         cautions=_list_cautions(request, cluster),
         url_for_application=build_application_url,
     )
+
+
+async def _read_harm(request: web.Request, cluster: ClusterReader, since: int) -> Harm | None:
+    """Return None if none is recorded. Raises StoreUnavailable."""
+    filters = OutageFilter((cluster.name,), since=since, kinds=(*OUTAGE_KINDS, OutageKind.PLANNED))
+    records = join_parts(await visible_to(request).outages.find(filters, _MAX_OUTAGES))
+    outages = sorted((each for each in records if each.started_at >= since), key=lambda each: each.started_at)
+    losses = await read_losses(request, cluster, _MAX_LOSSES, since=since) if cluster.may_see_clients() else []
+    if not outages and not losses:
+        return None
+    return Harm(outages, sum(loss.number for loss in losses), may_have_more_expired=len(losses) == _MAX_LOSSES)
 
 
 def _build_server_rows(status: EnsembleStatus) -> dict[str, ServerRow]:

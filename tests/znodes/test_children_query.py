@@ -49,7 +49,7 @@ def test_a_filter_finds_a_url_in_a_name_as_pages_show_it() -> None:
     names = ["dubbo%3A%2F%2Fvm%3A18401%2FShop", "batch%20job"]
     assert list(filter(compile_filter(ChildrenQuery("//vm:18401/")), names)) == names[:1]
     assert list(filter(compile_filter(ChildrenQuery("%2fshop")), names)) == names[:1]
-    assert list(filter(compile_filter(ChildrenQuery("batch job")), names)) == []
+    assert list(filter(compile_filter(ChildrenQuery(" job")), names)) == [], "this is no URL, so it has no space"
 
 
 def test_expensive_expression_is_rejected() -> None:

@@ -59,6 +59,9 @@ def test_shell_command_finds_the_same_names() -> None:
     assert found(name="orders") == found(name="o*s??", name_as="glob") == both
     assert found(name="s.1", case="1") == both[:1]
     assert found(name="p/orders-") == ["/shop/orders-2", "/shop/orders-2/x"]
+    assert found(name="2 orders") == ["/shop/orders-2"]
+    assert found(name="shop orders") == []
+    assert found(name="-2 /x") == ["/shop/orders-2/x"]
     assert found(name="'; echo x #") == []
 
 
@@ -74,4 +77,5 @@ def test_python_script_finds_the_same_znodes(tree: Tree) -> None:
     assert found(name="ORDERS", newer="1h", smaller="3") == ["/shop/Orders.1"]
     assert found(name="orders*", name_as="glob", data="gr.N", data_as="regex", larger="4") == ["/shop/orders-2"]
     assert found(name="p/orders-2", root="/shop", older="0s") == ["/shop/orders-2", "/shop/orders-2/x"]
+    assert found(name="2 orders") == ["/shop/orders-2"]
     assert found(data="GRÜN", owner="0x1") == []

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from string import Template
 
-from zkdash.znodes.patterns import MatchMode
+from zkdash.znodes.patterns import MatchMode, split_into_words
 from zkdash.znodes.search import Age, Search
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
@@ -69,9 +69,10 @@ def build_search_commands(search: Search, connection_strings: Sequence[str]) -> 
     zkCli.sh can only search names. Neither command searches compressed data, or decodes URLs in names.
     """
     list_command = f'zkCli.sh -server "$servers" ls -R {shlex.quote(search.root)}'
-    if pattern := _to_grep_expression(search):
+    patterns = _list_grep_expressions(search)
+    for pattern in patterns:
         list_command += f" | grep -E{'' if search.case else 'i'} {shlex.quote(pattern)}"
-    description = "Find names" if pattern else "List all names"
+    description = "Find names" if patterns else "List all names"
     return (
         *keep_if_safe_to_paste(
             ShellCommand(
@@ -83,18 +84,21 @@ def build_search_commands(search: Search, connection_strings: Sequence[str]) -> 
     )
 
 
-def _to_grep_expression(search: Search) -> str:
-    """Return the extended regular expression for paths whose name matches; "" if grep can't express it."""
+def _list_grep_expressions(search: Search) -> list[str]:
+    """Return the extended regular expressions that a path must all match; none if grep can't express the name."""
     if not search.name or search.name_as is MatchMode.REGEX:
-        return ""
+        return []
 
     escaped_name = GREP_SPECIAL_CHARACTERS.sub(r"\\\g<0>", search.name)
     if search.name_as is MatchMode.TEXT:
-        return escaped_name if "/" in search.name else f"/[^/]*{escaped_name}[^/]*$"
+        words = split_into_words(escaped_name)
+        if "/" in search.name:
+            return [f"({word})" if word.startswith("-") else word for word in words]  # or grep takes it for an option
+        return [f"/[^/]*{word}[^/]*$" for word in words]
     if "[" in search.name:
-        return ""
+        return []
     name_expression = escaped_name.replace(r"\*", "[^/]*").replace(r"\?", "[^/]")
-    return f"/{name_expression}$"
+    return [f"/{name_expression}$"]
 
 
 def _write_script(search: Search, connection_strings: Sequence[str]) -> str:
@@ -110,7 +114,8 @@ def _write_conditions(search: Search) -> Iterator[str]:
     """Yield the conditions that a znode must meet, as Python expressions."""
     if search.name:
         operand = "path" if "/" in search.name and search.name_as is not MatchMode.GLOB else "name"
-        yield _write_match_condition(search.name, search.name_as, operand, case_sensitive=search.case)
+        for text in split_into_words(search.name) if search.name_as is MatchMode.TEXT else [search.name]:
+            yield _write_match_condition(text, search.name_as, operand, case_sensitive=search.case)
     if search.data:
         yield _write_match_condition(
             search.data, search.data_as, "data.decode(errors='replace')", case_sensitive=search.case

@@ -39,16 +39,13 @@ class BadPattern(ValueError):
 
 
 def compile_name_matcher(text: str, mode: MatchMode, *, case_sensitive: bool = False) -> Callable[[str], bool]:
-    """Return a function that tests whether a name contains `text`, matches the glob, or matches the expression.
+    """Return a function that tests whether a name contains each word of a text, or matches a glob or an expression.
 
     A glob must match the whole name and supports * ? [a-z] [!a-z]. Raises BadPattern.
     """
     _check_length(text)
     if mode is MatchMode.TEXT:
-        if case_sensitive:
-            return lambda name: text in name
-        folded = text.casefold()
-        return lambda name: folded in name.casefold()
+        return _compile_word_matcher(text, case_sensitive=case_sensitive)
     pattern = _compile(_glob_to_anchored_regex(text) if mode is MatchMode.GLOB else text, case_sensitive=case_sensitive)
     search = pattern.search
 
@@ -57,6 +54,22 @@ def compile_name_matcher(text: str, mode: MatchMode, *, case_sensitive: bool = F
             return search(name) is not None
         except UnicodeEncodeError:  # nothing that can be typed matches a name with invalid Unicode
             return False
+
+    return matches
+
+
+def split_into_words(text: str) -> list[str]:
+    """Return what a name must contain. A single word keeps its spaces, so that stray ones in names can be found."""
+    words = [word for word in text.split(" ") if word]
+    return words if len(words) > 1 else [text]
+
+
+def _compile_word_matcher(text: str, *, case_sensitive: bool) -> Callable[[str], bool]:
+    first, *others = split_into_words(text if case_sensitive else text.casefold())
+
+    def matches(name: str) -> bool:
+        searched = name if case_sensitive else name.casefold()
+        return first in searched and all(word in searched for word in others)  # most names fail the quick first test
 
     return matches
 

@@ -274,7 +274,7 @@ class UsageJson(UsageOfSubtree):
 class SearchParameters(Fields):
     """The parameters of a search.
 
-    name: Text in the znode's name, or in its whole path if the text contains a slash.
+    name: Words that must all be in the znode's name, or in its whole path if the text contains a slash.
     name_as: How `name` is interpreted.
     data: Text in the znode's data, also if that is compressed.
     data_as: How `data` is interpreted.

@@ -13,6 +13,7 @@ from tests.support.builders.observations import T0, connected, lost, notice, sta
 from tests.support.builders.planning import silence
 from tests.support.builders.verdicts import view_of
 from tests.support.services.past import Story, event, rule, to
+from zkdash.alerts.causes import get_group_key
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, build_test_message
@@ -203,6 +204,19 @@ def test_incident_of_a_znode_rule_names_the_rule_that_fires(subject: str, where:
     assert format_headline(firing, ClusterLookup()) == f"{where} in orders matches the alert condition config"
     over = incident(cluster="orders", rule="znode", subject=subject, resolved_at=T0)
     assert format_headline(over, ClusterLookup()) == f"{where} in orders no longer matches the alert condition config"
+
+
+@pytest.mark.parametrize(("resolved_event_id", "names_others"), [(8, True), (None, False)])
+def test_closing_for_a_removed_route_does_not_take_its_own_znode_for_others(
+    resolved_event_id: int | None, names_others: bool
+) -> None:
+    ended = replace(incident(rule="znode", subject="pay /pay", resolved_at=T0), resolved_event_id=resolved_event_id)
+    context = MessageContext(firing_causes={get_group_key(ended, ClusterLookup())})
+
+    title = json.loads(build_message(DeliveryKind.RESOLVED, [ended], "ops", T0, context))["data"]["title"]
+
+    assert title.startswith("Resolved" if names_others else "No longer monitored")
+    assert ("other znodes are still firing" in title) is names_others
 
 
 def test_late_resolved_notice_says_that_the_problem_is_back() -> None:

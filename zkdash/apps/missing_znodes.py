@@ -40,13 +40,14 @@ def evaluate_missing(rule: ZnodeRuleConfig, path: str, absence: Absence | None, 
     match condition.kind:
         case "fewer" if condition.limit and (is_named or is_missed):
             summary = f"{path} doesn't exist, so it has no children (limit {condition.limit:,.0f})"
-            return Evaluation(True, severity, summary, keeps_summary_current=True)
+            return Evaluation(True, severity, summary, keeps_summary_current=True, predicate="doesn't exist")
         case "changed" if absence and stat and now - absence.since < RECENT_CHANGE_MS:
-            return Evaluation(True, severity, f"{path} was deleted")
+            return Evaluation(True, severity, f"{path} was deleted", predicate="was deleted")
         case "older" if absence and is_named and (stat is None or stat.version):  # a heartbeat, and no lock or marker
             is_overdue = stat is None or now - stat.mtime > 1000 * condition.limit
             summary = f"{path} no longer exists, so nothing updates it"
-            return Evaluation(True, severity, summary, keeps_summary_current=True) if is_overdue else UNKNOWN
+            gone = Evaluation(True, severity, summary, keeps_summary_current=True, predicate="no longer exists")
+            return gone if is_overdue else UNKNOWN
         case "older" if stat is None or stat.version:
             return Evaluation.unwatched(ZNODE_GONE_REASON)
         case "fewer" | "matches":

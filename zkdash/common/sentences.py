@@ -92,6 +92,8 @@ class Sentence:
     """The limits of the rule that is firing, only to be compared with later ones."""
     is_limit_changed: bool = False
     """Whether it says that a condition has ended because its limit was changed."""
+    predicate: str = ""
+    """What is wrong with its subject, for a title: "has 1 child, and needs 2". Only for readers of all its phrases."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -105,7 +107,8 @@ class Sentence:
             is_hidden = not is_readable or (hides_clients and phrase.may_name_clients)
             text = phrase.instead if is_hidden else phrase.text
             phrases.append(Phrase(text, is_advice=phrase.is_advice, is_timing=phrase.is_timing))
-        return replace(self, phrases=tuple(phrases), together=())
+        is_whole = to_full_text(phrases) == to_full_text(self.phrases)
+        return replace(self, phrases=tuple(phrases), together=(), predicate=self.predicate if is_whole else "")
 
     def to_json(self) -> str:
         """Return it as it's stored."""
@@ -132,6 +135,7 @@ class Sentence:
             is_unproven=fields.get("is_unproven", False),
             limits=fields.get("limits", ""),
             is_limit_changed=fields.get("is_limit_changed", False),
+            predicate=fields.get("predicate", ""),
         )
 
 

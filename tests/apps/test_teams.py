@@ -1,6 +1,7 @@
 """The paths of applications' alerts, and what a reader who is limited to some paths gets of an application."""
 
 import json
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -15,6 +16,7 @@ from zkdash.common.events import Cause, EventKind
 from zkdash.common.sentences import Sentence
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.team_paths import concerns, from_stored_paths, is_wholly_within
+from zkdash.common.words import count
 from zkdash.web.components.applications import visible_applications
 
 A_WHILE = 5 * MINUTE_MS
@@ -160,7 +162,9 @@ async def test_kafka_without_a_chroot_has_its_status_at_the_home_and_its_page_wi
     assert see(desk, "/config") == see(desk, "/", denied=["/config/users"]) == ()
 
 
-@pytest.mark.parametrize("gaps", [(), ("/brokers/topics/orders",), ("/config/topics",)])
+@pytest.mark.parametrize(
+    "gaps", [(), ("/brokers/topics/orders",), ("/config/topics",), ("/brokers/ids/1", "/brokers/ids/2")]
+)
 async def test_team_with_the_home_learns_that_an_application_was_partly_checked(desk, gaps):
     desk.plant(without_chroot("kafka"))
     await desk.watch()
@@ -175,6 +179,24 @@ async def test_team_with_the_home_learns_that_an_application_was_partly_checked(
 
     assert excerpt.is_partly_checked == bool(gaps)
     assert excerpt.coverage.gaps <= {"/brokers"}
+    assert ("Not all znodes could be read" in rendered(excerpt)) == bool(gaps)
+    assert "couldn't be read" not in rendered(excerpt), "it doesn't know how many"
+    assert (f"{count(len(gaps), 'znode')} couldn't be read" in rendered(status)) == bool(gaps)
+
+
+async def test_problems_are_grouped_worst_first_and_forget_is_secondary(desk):
+    desk.plant(tree("kafka"))
+    await desk.watch()
+    desk.kill_all()
+    await desk.watch()
+
+    html = rendered(desk.status)
+
+    groups = dict(re.findall(r'<h3 class="app__group">(.*?)</h3>(.*?)</ul>', html, re.DOTALL))
+    assert next(iter(groups)) == "Unavailable"
+    assert ("No controller" in groups["Unavailable"], groups["Missing members"].count("<li")) == (True, 3)
+    buttons = re.findall(r'<button class="([^"]*)"[^>]*>Forget', html)
+    assert [each.endswith("app__quiet") for each in buttons] == [True] * len(desk.status.problems)
 
 
 async def test_order_of_applications_says_nothing_of_other_teams_problems(desk):

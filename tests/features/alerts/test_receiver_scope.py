@@ -15,6 +15,7 @@ from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.alerts.coverage import find_handovers, find_overlaps
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.apps.application import ClusterApplications
+from zkdash.apps.coverage import Coverage
 from zkdash.config.saving import Refused
 from zkdash.features.alerts.receiver_form import ReceiverForm
 from zkdash.features.alerts.receiver_scope import Contents, describe_path, list_offers
@@ -123,6 +124,22 @@ async def test_application_is_covered_by_its_home_and_offered_until_it_is(root, 
     contents = {"prod": Contents(await find_kafka(root))}
     assert describe_path(paths[0], paths, contents) == covered
     assert [offer.home for offer in list_offers(paths, contents)] == offered
+
+
+@pytest.mark.parametrize(
+    ("unread", "may_exist"),
+    [
+        ({"incomplete": True}, True),
+        ({"coverage": Coverage(part_count=2)}, True),
+        ({"coverage": Coverage(gaps=frozenset({"/kafka/brokers/topics"}))}, True),
+        ({"coverage": Coverage(gaps=frozenset({"/kafka/brokers/topics/audit"}))}, True),
+        ({"coverage": Coverage(gaps=frozenset({"/kafka/brokers/topics/orders"}))}, False),
+    ],
+)
+async def test_topic_is_only_called_misspelt_if_it_would_have_been_read(unread, may_exist):
+    contents = {"prod": Contents([replace(status, **unread) for status in await find_kafka("/kafka")])}
+    (line,) = describe_path("/kafka/brokers/topics/audit", [], contents)
+    assert line.startswith("Part of Kafka" if may_exist else "Not found in Kafka")
 
 
 @pytest.mark.parametrize(

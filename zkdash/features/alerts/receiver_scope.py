@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from zkdash.alerts.coverage import Handover, Overlap, find_handovers, find_overlaps
 from zkdash.apps.application import Application, ApplicationStatus
+from zkdash.apps.coverage import is_within_any
 from zkdash.common.paths import is_within
 from zkdash.common.words import listed
 from zkdash.config import Config
@@ -106,6 +107,10 @@ def _is_unknown_part(path: str, status: ApplicationStatus) -> bool:
     """Return whether a path is beside an application's services or topics, and isn't one of them."""
     if status.model is None or status.application.type.together:
         return False
+    coverage = status.coverage
+    if status.incomplete or coverage.part_count > 1 or is_within_any(path, coverage.gaps):
+        return False  # it may be among those that weren't read
+
     part_paths = {group.path for group in status.model.member_groups() or () if group.path}
     part_paths |= {part.path for part in status.model.named_parts(status.application.root.rstrip("/"))}
     known_paths = part_paths | {problem.path for problem in status.problems}

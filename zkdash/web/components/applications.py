@@ -69,7 +69,7 @@ def _keep_own_problems(status: ApplicationStatus, cluster: ClusterReader) -> App
     if not application.type.together and cluster.may_see_all(application.home):
         excerpt = status.summary if status.is_checked else ""
         # The summary is about the whole application, so a gap anywhere counts, but its path stays hidden.
-        coverage = Coverage(gaps=frozenset(application.home for _ in status.coverage.gaps))
+        coverage = Coverage(gaps=frozenset([application.home] if status.coverage.gaps else ()))
         return replace(status, model=None, excerpt=excerpt, unclear=(), coverage=coverage)
 
     problems = tuple(problem for problem in status.problems if _may_read(problem, application, cluster))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 SIZE_UNITS = ("KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
@@ -32,9 +33,10 @@ def format_exact_size(size: int) -> str:
     return format_size(size) if size < 1024 else f"{format_size(size)} ({size:,} bytes)"
 
 
-def capitalise(text: str) -> str:
-    """Capitalise the first letter of a text, unless it begins with "zkdash"."""
-    return text if text.startswith("zkdash") else text[:1].upper() + text[1:]
+def capitalise(text: str, selector: str = "") -> str:
+    """Capitalise the first letter of a text, unless it begins with "zkdash", or with a name from this selector."""
+    is_name = text.partition(" ")[0] in re.split(r"[\s,=!]+", selector)
+    return text if is_name or text.startswith("zkdash") else text[:1].upper() + text[1:]
 
 
 def as_sentence(text: str) -> str:

@@ -438,3 +438,8 @@ async def test_link_from_before_the_range_still_lists_old_alerts_and_nothing_new
 )
 async def test_invalid_range_is_named(site, query, problem):
     assert problem in Page(await site.text(f"{HISTORY}?{query}", 400)).line
+
+
+async def test_line_of_a_closed_alert_says_how_long_it_was_open(site):
+    await add_past(site, "a", "heap", 0.5, resolved_event_id=None)
+    assert read_column(await site.text("/alerts/history"), "duration") == ["Closed after 1 min"]

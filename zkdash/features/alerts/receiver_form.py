@@ -11,7 +11,7 @@ from itertools import count
 from zkdash.alerts.notifiers import HIDDEN, shown_url
 from zkdash.alerts.notifiers.robots import find_robot
 from zkdash.alerts.notifiers.service_urls import find_own_format
-from zkdash.common.words import describe_excess
+from zkdash.common.words import capitalise, describe_excess
 from zkdash.config import Config, grammar, values
 from zkdash.config.access import parse_granted_paths
 from zkdash.config.alerts import ALERT_PREFIX, DEFAULT_TYPE, TRIGGERS, AlertConfig
@@ -207,6 +207,10 @@ class ReceiverForm:
         if choice not in _ON_BY_CHOICE:
             raise Refused({"on": "choose what to send"})
         return _ON_BY_CHOICE[choice]
+
+    def capitalise(self, problem: str) -> str:
+        """Keep the spelling of a cluster that it begins with."""
+        return capitalise(problem, f"{self.typed['clusters']} {self.typed['pattern']}")
 
     def _read_clusters(self) -> str:
         """Browsers also send the hidden parts of the picker. An empty one must not stand for all clusters."""

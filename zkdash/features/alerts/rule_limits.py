@@ -20,7 +20,7 @@ _ZNODE_CONDITIONS = {
     "changed": "Changed",
     "fewer": "< {children}",
     "more": "> {children}",
-    "scarce": "< {limit:,.0f} znodes",
+    "scarce": "< {znodes}",
     "older": "> {age} old",
     "matches": "Matches",
 }
@@ -65,7 +65,8 @@ def describe_limits(rule: IncidentType, settings: RuleConfig | None) -> Limits:
 def describe_znode_limits(rule: ZnodeRuleConfig) -> Limits:
     condition = rule.condition
     children, age = count(round(condition.limit), "child", "children"), format_seconds(condition.limit)
-    text = _ZNODE_CONDITIONS[condition.kind].format(limit=condition.limit, children=children, age=age)
+    znodes = count(round(condition.limit), "znode")
+    text = _ZNODE_CONDITIONS[condition.kind].format(znodes=znodes, children=children, age=age)
     return Limits({Severity(rule.severity): text}, format_seconds(rule.for_s) if rule.for_s else "")
 
 

@@ -146,7 +146,7 @@ def _build_editor(request: web.Request, typed: Mapping[str, str], refusal: Refus
     problems = dict(refusal.problems) if refusal else {}
     if refusal and not refusal.is_warning and "when" in problems and typed["kind"] in _CONDITIONS:
         problems["when"] = _VALUE_ADVICE.get(typed["kind"], "enter a whole number, without separators")
-    problems = {name: saving.to_sentence(text) for name, text in problems.items()}
+    problems = {name: saving.to_sentence(text, selector=typed["clusters"]) for name, text in problems.items()}
     is_listed = any(rule.name == typed["saved"] for rule in request.app[ZKDASH].config.znode_rules)
     firing = [
         each.subject.partition(" ")[0] for each in list_open_alerts(visible_to(request)) if each.rule == ZNODE_RULE

@@ -65,8 +65,8 @@ async def save(request: web.Request, *edits: Edit, action: str = "save") -> None
     await asyncio.shield(change_config(write_and_audit))  # a browser that goes away must not leave it half done
 
 
-def to_sentence(*problems: str) -> str:
-    return f"{capitalise('; '.join(problems)).removesuffix('.')}."
+def to_sentence(*problems: str, selector: str = "") -> str:
+    return f"{capitalise('; '.join(problems), selector).removesuffix('.')}."
 
 
 async def _audit(request: web.Request, edit: Edit, before: Config, after: Config) -> None:

@@ -49,6 +49,7 @@ def take_tour(browser: Browser, url: str) -> None:
     expect(page.locator("#story")).to_be_visible()
     station(page, "story", page.url)
     station(page, "alerts", f"{url}/alerts")
+    station(page, "verdict", f"{url}/timeline?view=outages&range=1h&cluster={LOST}")
     station(page, "timeline", f"{url}/timeline?range=6h")
     station(page, "znode", f"{url}/clusters/orders-kafka/znodes/apps/shop/config")
     page.keyboard.press("Control+k")

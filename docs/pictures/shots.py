@@ -109,6 +109,7 @@ STOCK = {
     "watchers": f"{stock.PERSISTENT_ZNODE}?tab=holder",
     "risks": "/next",
     "timeline": "/timeline",
+    "verdict": f"/timeline?view=outages&range=15m&cluster={stock.CLUSTER.rpartition('/')[2]}",
     "alerts": "/alerts",
     "alert-rules": "/alerts/rules",
 }

@@ -5,7 +5,7 @@ Every function works in its caller's transaction.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
 from urllib.parse import quote
@@ -24,7 +24,9 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.responses import Response, format_responses
 from zkdash.alerts.samples import build_test_delivery
 from zkdash.alerts.silences import clean_line
+from zkdash.common.team_paths import TeamPaths, concerns
 from zkdash.config.alerts import AlertConfig
+from zkdash.config.rules import ZNODE_RULE
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
@@ -44,14 +46,15 @@ async def set_acknowledgement(
     response: Response,
     *,
     cluster_lookup: ClusterLookup,
+    routes: Collection[AlertConfig],
     may_operate: Callable[[str], bool],
     includes: Callable[[Incident], bool],
 ) -> list[Incident]:
     """Acknowledge an incident, or remove its acknowledgement, and log that. Raises LookupError.
 
-    This also covers those open incidents with the same cause that aren't worse and that the request `includes`, if the
-    person may operate one of their clusters. Returns the changed incidents, this one first. Raises AlertNotShown if
-    the request doesn't include this one as it is now.
+    This also covers those open incidents with the same cause and teams that aren't worse and that the request
+    `includes`, if the person may operate one of their clusters. Returns the changed incidents, this one first. Raises
+    AlertNotShown if the request doesn't include this one as it is now.
     """
     await take_event_lock(connection)  # an event may be changing the same incidents right now
     row = await find_row(connection, schema.incidents, id=incident_id)
@@ -64,7 +67,8 @@ async def set_acknowledgement(
     is_removal = response.kind == "unacknowledged"
     ids_to_change = {incident_id}
     ids_without_note = set()
-    for other in filter(includes, await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup)):
+    others = await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup, routes)
+    for other in filter(includes, others):
         if is_removal:
             would_change = other.is_acknowledged
         else:
@@ -110,16 +114,25 @@ async def add_late_note(connection: Connection, incident_id: int, response: Resp
 
 
 async def _find_incidents_to_acknowledge_with(
-    connection: Connection, incident: Incident, cluster_lookup: ClusterLookup
+    connection: Connection, incident: Incident, cluster_lookup: ClusterLookup, routes: Collection[AlertConfig]
 ) -> list[Incident]:
     clusters = {incident.cluster, *cluster_lookup.clusters_on_same_ensemble(incident.cluster)}
     _conditions, open_rows = await incident_rows.find_conditions_and_open(connection, clusters)
     open_incidents = [from_row(Incident, row) for row in open_rows]
+    teams = [route.paths for route in routes if route.paths and route.covers(cluster_lookup.identify(incident.cluster))]
     return [
         other
         for other in open_incidents
         if is_covered_by_acknowledging(other, by=incident, cluster_lookup=cluster_lookup)
+        and _is_for_same_teams(incident, other, teams)
     ]
+
+
+def _is_for_same_teams(incident: Incident, other: Incident, teams: Iterable[TeamPaths]) -> bool:
+    """A znode rule may watch several teams' znodes. Acknowledging one of them must not stop another's escalation."""
+    if incident.rule != ZNODE_RULE:
+        return True
+    return all(concerns(incident.paths, team) == concerns(other.paths, team) for team in teams)
 
 
 async def queue_test_message(

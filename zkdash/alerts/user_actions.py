@@ -104,6 +104,7 @@ class AlertActions:
             incident_id,
             response,
             cluster_lookup=self._dispatcher.settings.cluster_lookup,
+            routes=self._dispatcher.settings.routes,
             may_operate=may_operate,
             includes=includes,
         )

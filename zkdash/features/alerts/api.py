@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from http import HTTPStatus
 from typing import Annotated, Any, Literal
 
@@ -30,7 +29,6 @@ from zkdash.features.alerts.silence_subjects import list_warnings
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.api import Fields, Id, Keywords, Limit, Time, alert_action, get, read_limit
-from zkdash.web.components.open_alerts import is_for_same_teams
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import (
@@ -486,13 +484,7 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
 
     alerts = request.app[ZKDASH].alerts
     await _run_action(
-        alerts.actions.acknowledge(
-            incident.id,
-            by,
-            note,
-            can_operate=person.permissions.can_operate,
-            includes=partial(is_for_same_teams, incident, request.app[ZKDASH]),
-        ),
+        alerts.actions.acknowledge(incident.id, by, note, can_operate=person.permissions.can_operate),
         error_field="note",
     )
     await incident_pages.audit_incident(request, "incident-acknowledge", incident, by)

@@ -16,7 +16,7 @@ from zkdash.features.notes.model import Destination
 from zkdash.features.notes.writing import add_public_note, read_note_form
 from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.status.outages import Outage
-from zkdash.web.components.open_alerts import build_acknowledgement_filter, is_for_same_teams
+from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.failures import read_or_none
@@ -94,11 +94,7 @@ async def acknowledge(request: web.Request) -> web.Response:
         return await _render_page(request, incident, errors=errors, status=400)
 
     return_url = find_form_page_url(request, form, url_for_incident(incident.id))
-    is_covered = build_acknowledgement_filter(incident, set(form["shown"].split()), request.app[ZKDASH])
-
-    def includes(other: Incident) -> bool:
-        return is_covered(other) and is_for_same_teams(incident, request.app[ZKDASH], other)
-
+    includes = build_acknowledgement_filter(incident, set(form["shown"].split()), request.app[ZKDASH])
     try:
         await request.app[ZKDASH].alerts.actions.acknowledge(
             incident.id, by, note, can_operate=person.permissions.can_operate, includes=includes

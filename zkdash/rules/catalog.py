@@ -43,6 +43,18 @@ def _list_module_names() -> Iterator[str]:
         yield f"zkdash.features.{file.parent.name}.rules"
 
 
+def is_about_application(rule: str) -> bool:
+    incident_type = incident_types().get(rule)
+    return incident_type is not None and incident_type.name_application_type is not None
+
+
+def name_application_type(rule: str, subject: str) -> str:
+    """Return what people call the application in an alert's subject: "SolrCloud" for "solr /search"."""
+    type_name, _, _root = subject.partition(" ")
+    name = incident_types()[rule].name_application_type
+    return type_name if name is None else name(type_name)
+
+
 def is_about_data(rule: str) -> bool:
     """Return whether a rule is about a cluster's znodes, and not about its servers."""
     incident_type = incident_types().get(rule)

@@ -12,7 +12,7 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import as_sentence
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.ensemble.failures import ProvenOutage
-from zkdash.rules.catalog import incident_types, is_about_data
+from zkdash.rules.catalog import incident_types, is_about_application, name_application_type
 from zkdash.rules.rule import CauseGroup
 from zkdash.timeline.events import Event
 
@@ -73,7 +73,7 @@ def format_event_title(event: Event) -> str:
     incident_type = incident_types().get(event.rule)
     title = incident_type.title if incident_type is not None else ""
     alert = f"the “{title or event.rule.replace('-', ' ')}” alert"
-    return f"{alert} for {event.subject} ended" if event.subject else f"{alert} ended"
+    return f"{alert} for {format_subject(event.rule, event.subject)} ended" if event.subject else f"{alert} ended"
 
 
 def is_momentary(rule: str) -> bool:
@@ -125,12 +125,17 @@ def describe_subject(rule: str, subject: str) -> str:
         _, _, path = subject.partition(" ")
         return f"znode {path}" if is_alias(path) else path or "a znode"
 
-    if is_about_data(rule):
-        application, _, root = subject.partition(" ")
-        application = application or "an application"
+    if is_about_application(rule):
+        application = name_application_type(rule, subject) or "an application"
+        _, _, root = subject.partition(" ")
         return application if root in ("", "/") or is_alias(root) else f"{application} at {root}"
 
     return subject or "a server"
+
+
+def format_subject(rule: str, subject: str) -> str:
+    """Return a subject for a list or a heading, with an application under the name that people use."""
+    return describe_subject(rule, subject) if subject and is_about_application(rule) else subject
 
 
 def drop_advice(reason: str, phrases_json: str) -> str:

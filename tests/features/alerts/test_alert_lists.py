@@ -138,8 +138,7 @@ async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) 
     page = await site.text("/alerts")
 
     assert 'id="badge">1<' in page
-    assert "1 critical problem is unacknowledged" in Page(page).text
-    assert "3 alerts, 1 cause" in Page(page).text
+    assert "1 problem is unacknowledged" in Page(page).text
 
 
 async def test_problem_is_headed_by_the_missing_leader_that_caused_the_loss(site: Site) -> None:

@@ -371,7 +371,7 @@ async def test_limited_viewer_learns_nothing_about_other_clusters_or_their_recei
     for path in ("/alerts", "/alerts/rules", "/alerts/receivers"):
         page = await site.text(path)
         assert ("pager" in page) is (path != "/alerts")
-        assert not re.search('zq(rival|chat|jobs)|777 ms|of 3 clusters|tabs__count">', page), path
+        assert not re.search('zq(rival|chat|jobs)|777 ms|of 3 clusters|tabs__count">|> unacknowledged', page), path
     assert "Firing 0" in to_words(await site.text("/alerts/rules"))
     assert "/private/lease" in await site.text("/alerts/rules")
 

@@ -155,7 +155,7 @@ async def test_alerts_that_are_filtered_by_text_neither_count_nor_name_the_other
             without_matches = await site.text(await share(site, "/alerts?q=calm", kind))
 
     text = Page(html).text
-    assert "1 critical problem is unacknowledged" in text
+    assert "1 problem is unacknowledged" in text
     assert "Problems that don't match “acme” are left out." in text
     assert "Unreachable acme" in text
     assert "rival" not in html

@@ -26,7 +26,7 @@ from zkdash.features.alerts.receivers import Receiver, read_failing_receivers
 from zkdash.features.alerts.tabs import Tabs, has_failing_receiver, read_tabs
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.wording import name_problem
-from zkdash.timeline.wording import is_momentary
+from zkdash.timeline.wording import format_subject, is_momentary
 from zkdash.web.components.labels import describe_what_is_common, keep_named_clusters
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
 from zkdash.web.components.notified import (
@@ -144,6 +144,7 @@ class _Overview:
     active: Sequence[IncidentRow]
     resolved: Sequence[IncidentRow] = ()
     receivers: Sequence[Receiver] | None = None
+    has_more: bool = False
 
 
 async def show_overview(request: web.Request) -> web.Response:
@@ -164,7 +165,7 @@ async def show_overview(request: web.Request) -> web.Response:
         matching = await _find_matching_clusters(visible, overview, required)
         visible = Visible(visible.unfiltered, restrict_to_clusters(visible.permissions, matching))
         narrowed = await _read_or_recall_overview(visible, required)
-        overview = replace(narrowed, tabs=replace(narrowed.tabs, has_more_problems=overview.tabs.has_more_problems))
+        overview = replace(narrowed, has_more=overview.has_more)
 
     clusters = set(visible.clusters.names())
     quiet_clusters = clusters.difference(*(row.clusters for row in overview.active))
@@ -231,10 +232,11 @@ async def _read_overview(visible: Visible, required: PageFilter) -> _Overview:
     resolved = [group for group in problems.resolved if _matches(visible, group, required)]
     rows = await _read_rows(visible, [*active, *resolved])
     return _Overview(
-        tabs=await read_tabs(visible, problems),
+        tabs=await read_tabs(visible),
         active=sorted(rows[: len(active)], key=lambda row: row.is_silenced),
         resolved=rows[len(active) :],
         receivers=await read_failing_receivers(visible),
+        has_more=problems.has_more,
     )
 
 
@@ -242,7 +244,7 @@ def _recall_overview(visible: Visible, required: PageFilter) -> _Overview:
     """Return the open incidents when the database can't be read."""
     incidents = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
     groups = group_open_alerts(incidents, visible)
-    tabs = Tabs(has_failing_receiver(visible), problem_count=len(groups))
+    tabs = Tabs(has_failing_receiver(visible))
     active = _keep_matching_active(visible, groups, required)
     return _Overview(tabs, [build_row(visible, group) for group in active])
 
@@ -264,6 +266,7 @@ def _list_search_texts(visible: Visible, row: IncidentRow) -> list[str]:
             format_alert_name(alert),
             alert.rule,
             alert.subject,
+            format_subject(alert.rule, alert.subject),
             row.server_names.get(alert.subject, alert.subject),
         ]
     return list(dict.fromkeys(texts))

@@ -24,7 +24,7 @@ from zkdash.ensemble.server_states import (
 )
 from zkdash.status.evidence import RESTART_DETECTION_MS
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import date_events, describe_event, is_momentary
+from zkdash.timeline.wording import date_events, describe_event, format_subject, is_momentary
 from zkdash.web.components.alert_history import Entry, EntryKind, sort_by_time
 from zkdash.web.core.urls import url_for_event, url_for_incident, url_for_server
 from zkdash.web.core.words import choose_alert_symbol, choose_event_symbol, explain_incident, format_alert_name
@@ -391,7 +391,7 @@ def _describe_end(alert: Incident) -> Entry:
 def name_alert(alert: Incident) -> str:
     """Return "lost", or "server down (zk2:2181)"."""
     name = format_alert_name(alert)
-    return f"{name} ({alert.subject})" if alert.subject else name
+    return f"{name} ({format_subject(alert.rule, alert.subject)})" if alert.subject else name
 
 
 # Long chronologies

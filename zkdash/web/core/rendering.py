@@ -32,6 +32,7 @@ from zkdash.config import Config
 from zkdash.config.sign_in_file import explain_why_unavailable, list_own_files
 from zkdash.ensemble.names import add_server_ids, map_to_brief_names, name_servers_on_shared_hosts
 from zkdash.ensemble.refusals import Refusals, do_all_refuse_mntr, find_refusals, find_refusals_in_report
+from zkdash.timeline.wording import format_subject
 from zkdash.web.core import (
     DEMO_PANEL,
     LIVE,
@@ -198,6 +199,7 @@ def _add_globals(env: jinja2.Environment) -> None:
         site_url_for=urls.site_url_for,
         may_open=urls.may_open,
         link_to=urls.render_href,
+        subject_of=lambda alert: format_subject(alert.rule, alert.subject),
         team_view=current_team_view,
         is_moment=is_moment,
         live_part=live_part,

@@ -217,7 +217,7 @@ def test_closing_with_a_hidden_message_is_not_called_resolved() -> None:
     [
         ("server-down", "zk3:2181", SERVER_LEFT_REASON, "zk3:2181 in a (alert server-down)", False),
         ("server-down", "zk3:2181", "The rule is disabled.", "zk3:2181 in a (alert server-down)", True),
-        ("app-unavailable", "kafka /k", "It was retired.", "kafka at /k in a (alert app-unavailable)", True),
+        ("app-unavailable", "kafka /k", "It was retired.", "Kafka at /k in a (alert app-unavailable)", True),
         (ZNODE_RULE, "beat /jobs/x", "It's gone.", f"/jobs/x in a (alert {ZNODE_RULE} beat)", True),
         ("drift", "", "The rule is disabled.", "alert drift in a", True),
         ("drift", "", CLUSTER_UNWATCHED_REASON, "a (alert drift)", True),

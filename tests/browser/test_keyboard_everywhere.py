@@ -27,7 +27,7 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     expect(same_page).to_have_title("1 never connected, 1 healthy · zkdash")
     expect(same_page.locator("#failures > article").first).to_contain_text("Never connected")
     keys(same_page, "j")
-    expect(same_page.locator("#failure-gone .trouble__clusters a")).to_be_focused()
+    expect(same_page.locator("#failure-gone .trouble__name a")).to_be_focused()
     focus_is_seen(same_page)
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(site.url("/clusters/gone"))

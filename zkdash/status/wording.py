@@ -17,6 +17,7 @@ from zkdash.status.server_wording import (
     describe_connected_cluster,
     describe_missing_quorum,
     explain_servers,
+    is_partly_known,
 )
 from zkdash.timeline.wording import format_rule_statement
 
@@ -70,8 +71,7 @@ def describe_condition(condition: ClusterCondition) -> Description:
     """Describe the most important problem, or else how the servers are."""
     zookeeper = describe_zookeeper(condition)
     if condition.problem is Problem.APPLICATION:
-        effect_on_clients = "ZooKeeper itself is healthy." if condition.is_serving else zookeeper.effect_on_clients
-        return Description(APPLICATION_PROBLEM, effect_on_clients)
+        return Description(APPLICATION_PROBLEM, zookeeper.effect_on_clients)
     if not condition.rule:
         return zookeeper
 
@@ -83,6 +83,18 @@ def describe_condition(condition: ClusterCondition) -> Description:
     if condition.impact is Impact.NONE:
         return Description(sentence, zookeeper.effect_on_clients)
     return Description(sentence, incident_types()[condition.rule].affected)
+
+
+def describe_zookeeper_beside_applications(condition: ClusterCondition) -> str:
+    """Say how ZooKeeper itself is, for a reader who wonders whether an application's problem is ZooKeeper's."""
+    verdict = condition.ensemble.verdict
+    if not condition.is_serving:
+        return describe_zookeeper(condition).sentence
+    if verdict.health not in SERVING_HEALTHS or not verdict.serving:
+        return "zkdash is connected to ZooKeeper"
+    if verdict.servers <= 1 or verdict.is_behind_balancer or is_partly_known(verdict):
+        return "ZooKeeper is serving"
+    return f"ZooKeeper is serving, with {verdict.serving} of {verdict.servers} servers"
 
 
 def describe_zookeeper(condition: ClusterCondition) -> Description:

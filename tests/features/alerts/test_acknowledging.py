@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.services.past import rule
 from tests.support.website.html import Page
+from tests.support.website.overview import read_card
 from tests.support.website.share_links import share
 from tests.support.website.site import running_site
 from tests.support.website.trouble import report_rule
@@ -115,7 +116,8 @@ async def test_overview_names_each_cause_that_its_button_acknowledges(site):
     await report(site, rule("a", "znode", subject="workers /workers", severity=Severity.CRITICAL))
     await report(site, rule("a", "znode", subject="parsers /parsers"))
     html = await site.text("/")
-    assert "Also firing: znode rule parsers /parsers</p>" in html
+    assert "Znode rule parsers /parsers" in read_card(html, "a")
+    assert ">Acknowledge all<" in html
 
     await click_acknowledge(site, html)
     assert await list_acknowledged_ids(site) == [1, 2]
@@ -139,8 +141,7 @@ async def test_overview_does_not_call_a_flapping_cause_firing(site):
         site.platform.events.record(rule("a", "fsync", fires=fires, at=now_ms()))
     await site.settled()
     html = await site.text("/")
-    assert "Also firing" not in html
-    assert "Flapping, but not firing right now: " in html
+    assert "Slow fsync Flapping, but not firing right now" in read_card(html, "a")
 
 
 @pytest.mark.gate

@@ -100,7 +100,7 @@ async def test_at_risk_looks_different_from_down(site):
         "trouble trouble--lost trouble--down",
         "trouble trouble--suspended",
     ]
-    assert read_card(html, "other").startswith("At risk for")
+    assert read_card(html, "other").startswith("other At risk for")
 
 
 @pytest.mark.parametrize(("route_count", "rest"), [(4, []), (6, ["2 more routes"])])

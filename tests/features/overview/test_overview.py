@@ -258,15 +258,10 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     for state, is_found in (("critical", True), ("degraded", True), ("warning", False), ("lost", False)):
         row = re.search(r'<article[^>]*id="failure-a"[^>]*>', await site.text(f"/?state={state}"))
         assert (" hidden" not in row[0]) == is_found, state
-    verdict = re.search(r'trouble--lost.*?"trouble__summary">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
-    assert verdict
-    assert f">Kafka</a>: {summarize_problems(kafka)[:20]}" in verdict[1]
-    assert "ZooKeeper itself is healthy." in read_card(await site.text("/"), "a")
+    assert summarize_problems(kafka)[:20] in read_card(await site.text("/clusters/a"), "a")
     degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
     site.platform.ensemble.judged("a", degraded)
-    text = (await site.text("/clusters/a")).partition("trouble__summary")[2]
-    assert text.index(summarize_problems(kafka)[:20]) < text.index("4 of 5")
-    assert "ZooKeeper itself is healthy." not in text
+    assert "Kafka has a problem: a 4 of 5 servers are serving" in read_card(await site.text("/clusters/a"), "a")
 
 
 async def test_open_overview_shows_a_new_verdict(site: Site) -> None:

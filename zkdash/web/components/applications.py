@@ -16,7 +16,7 @@ from zkdash.apps.application import (
     sort_worst_first,
 )
 from zkdash.apps.coverage import Coverage
-from zkdash.apps.model import Problem
+from zkdash.apps.model import Problem, Rule
 from zkdash.apps.rules import to_incident_subject
 from zkdash.apps.standing import Standing
 from zkdash.common.team_paths import concerns
@@ -106,8 +106,13 @@ def find_application(
 
 
 def summarize_problems(status: ApplicationStatus) -> str:
-    """Return what doesn't work in an application, worst first: "No node is live. 3 more problems."."""
+    """Return what doesn't work in an application: its only problem, or "0 of 2 nodes, 3 shards unavailable"."""
     worst, *others = sorted(status.problems, key=lambda problem: problem.severity.rank)
+    # Summaries count what is down. They may not show lesser problems, such as two members that have left.
+    is_in_summary = worst.rule == Rule.UNAVAILABLE or any(other.rule != worst.rule for other in others)
+    if others and is_in_summary and status.model is not None and not status.application.type.together:
+        return status.summary
+
     more_problems = f" {count(len(others), 'more problem')}." if others else ""
     return f"{worst.text.rstrip('.')}.{more_problems}"
 

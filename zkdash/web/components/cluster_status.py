@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
-from zkdash.apps.application import keep_team_problems
+from zkdash.apps.application import Application, keep_team_problems
 from zkdash.apps.rules import name_application
+from zkdash.common.events import Severity
 from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
@@ -23,6 +24,8 @@ from zkdash.web.core.words import choose_cluster_symbol
 class ApplicationProblem(NamedTuple):
     """It has neither a title nor a link if the reader may not see the application."""
 
+    application: Application
+    severity: Severity | None
     text: str
     title: str = ""
     href: str = ""
@@ -64,17 +67,18 @@ def list_application_problems(visible: Visible, cluster: str) -> tuple[Applicati
 
     shown = {status.application.key: status for status in visible_applications(applications, reader).statuses}
     problems = []
-    for application in (status.application for status in failing):
+    for own in failing:
+        application = own.application
         status = shown.get(application.key)
         if status is not None and status.problems:
             name = name_application(application, shown.values())
             href = build_application_url(cluster, application)
-            problems.append(ApplicationProblem(summarize_problems(status), name, href))
+            problems.append(ApplicationProblem(application, own.severity, summarize_problems(status), name, href))
         elif team is not None:
-            problems.append(ApplicationProblem(f"{application.type.title} has a problem."))
+            problems.append(ApplicationProblem(application, own.severity, f"{application.type.title} has a problem."))
         else:
-            problems.append(ApplicationProblem(APPLICATION_PROBLEM))
-    return tuple(dict.fromkeys(problems))
+            problems.append(ApplicationProblem(application, own.severity, APPLICATION_PROBLEM))
+    return tuple(problems)
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,7 +72,7 @@ def test_groups_and_pins_are_remembered(many: ZkDashProcess, page: Page) -> None
 def test_it_is_accessible_and_fits_every_width(many: ZkDashProcess, page: Page) -> None:
     page.goto(many.url("/"))
     assert violations(page) == {}
-    for width in (320, 390, 1024, 1440):
+    for width in (320, 390, 1024, 1280, 1440):
         page.set_viewport_size({"width": width, "height": 900})
         fits(page, width)
 

@@ -17,6 +17,8 @@ from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until
+from tests.support.website.failing_applications import fail_applications
+from tests.support.website.fleet import set_tags
 from tests.support.website.site import Site, running_site
 from tests.support.website.trouble import report_server, set_servers
 from zkdash.common.clock import now_ms
@@ -252,6 +254,24 @@ async def test_column_headings_stay_visible_while_scrolling(forty_clusters: Site
     heading = page.locator("#fleet thead").get_by_text("Servers")
     await expect(heading).to_be_in_viewport()
     assert await heading.evaluate(IS_UNCOVERED)
+
+
+@pytest.mark.parametrize("width", [1280, 1440])
+async def test_bars_keep_one_line_and_rules_stay_readable_on_a_laptop(async_browser, tmp_path, width):
+    async with site_with_page(async_browser, tmp_path, "payments-europe", "b", "c") as (site, page):
+        set_tags(site, {"b": "env=prod"})
+        await fail_applications(site, "payments-europe", "kafka /kafka", "solr /solr")
+        await set_servers(site, "c", "leader, follower, down")
+        await lose(site, "b")
+        await page.set_viewport_size({"width": width, "height": 800})
+
+        for url in ("/clusters/payments-europe/charts", "/timeline?cluster=b", "/alerts", "/"):
+            await page.goto(str(site.client.make_url(url)))
+            assert (await page.locator(".bar").bounding_box())["height"] < 50, url
+        assert (await page.locator(".bar .filter-box").bounding_box())["width"] > 200
+
+        await page.goto(str(site.client.make_url("/alerts/rules")))
+        assert (await page.locator(".rule__text").first.bounding_box())["width"] > 200
 
 
 async def test_columns_appear_with_their_first_value_and_name_the_latency(

@@ -114,7 +114,8 @@ def test_each_team_gets_its_own_trouble_and_that_of_zookeeper(servers, applicati
 
         for path in KAFKA_MEMBERS:
             applications.delete(path)
-        expect(kafka_view.locator("#failure-prod")).to_contain_text("Kafka: No controller")
+        expect(kafka_view.locator("#failure-prod")).to_contain_text("Kafka has a problem")
+        expect(kafka_view.locator("#failure-prod .affected > li")).to_contain_text("no controller", ignore_case=True)
         dash.wait_for(lambda: list_alerts(kafka), 0, "the Kafka team's alert")
         assert "No controller" in list_alerts(kafka)[0]["reason"]
         billing_view.reload()

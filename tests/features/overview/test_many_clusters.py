@@ -124,7 +124,7 @@ async def test_clusters_on_the_same_servers_have_one_card_that_names_them(site: 
     for state in ("Disconnected", "Unreachable"):
         page = await site.text("/")
         assert list_cards(page) == ["ads-dev"]
-        assert re.match(f"{state} for .*4 clusters", read_card(page, "ads-dev"))
+        assert re.match(f"4 clusters on zk1 {state} for ", read_card(page, "ads-dev"))
         assert "Possible common cause" not in page
         for name in names:
             site[name].time_out()

@@ -140,7 +140,7 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     assert site.platform.alerts.current.get("new").groups
     page = await site.text("/")
     assert 'button--main"' in find_card(page, "new")
-    assert read_card(page, "new").startswith("Never connected")
+    assert read_card(page, "new").startswith("new Never connected")
     site["new"].has_worked = True
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
 
@@ -203,7 +203,7 @@ async def test_a_card_says_the_state_and_why(site: Site) -> None:
     site["a"].drop("connection reset by zk1.example:2181")
     page = await site.text("/")
     assert 'data-state="SUSPENDED"' in card(page, "a")
-    assert read_card(page, "a").startswith("Disconnected for ")
+    assert read_card(page, "a").startswith("a Disconnected for ")
     assert "connection reset by zk1.example:2181." in read_card(page, "a")
 
 
@@ -302,7 +302,7 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
     await site.settled()
     assert site.platform.alerts.current.get("a").groups
     site.bus.PubSub.publish("Applications.changed!", "a")
-    since = re.compile(rf'trouble__title(?s:(?!</h2>).)*<time datetime="{format_iso_time(earlier)[:19]}')
+    since = re.compile(rf'affected__lasted(?s:(?!</a>).)*<time datetime="{format_iso_time(earlier)[:19]}')
 
     async def shown() -> bool:
         return since.search(await site.text("/clusters/a")) is not None

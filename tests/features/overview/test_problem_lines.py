@@ -197,8 +197,9 @@ async def test_page_of_alerts_has_the_count_of_the_badge_and_names_applications(
 
     html = await site.text("/alerts")
 
-    text = Page(html).line
-    assert re.findall(r"\d+ (?:\w+ )?(?:problems?|alerts?|causes?|unacknowledged)\b", text) == ["2 unacknowledged", "2 problems"]
+    text = Page(html.partition("<main")[2]).line
+    assert re.findall(r"\d+ (?:\w+ )?(?:problem|alert|cause)", text) == ["2 problem"]
+    assert '>2<span class="visually-hidden"> unacknowledged' in html
     assert "tabs__count" not in html
     assert "SolrCloud at /search" in text
     assert "solr /search" not in text

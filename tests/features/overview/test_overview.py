@@ -145,7 +145,7 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
 
     async def is_lost() -> bool:
-        return read_card(await site.text("/"), "new").startswith("Unreachable")
+        return read_card(await site.text("/"), "new").startswith("new Unreachable")
 
     await until(is_lost, what="a cluster that served before")
 

@@ -463,4 +463,4 @@ def test_team_reads_names_if_all_paths_are_its_own_and_none_is_denied(configured
 
 def test_impact_does_not_show_an_alias():
     behind = alert("/kafka", rule="app-behind", subject="kafka #3fa9c2d107be")
-    assert describe_impact(behind, ClusterLookup()) == "May affect clients of kafka."
+    assert describe_impact(behind, ClusterLookup()) == "May affect clients of Kafka."

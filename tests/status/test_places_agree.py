@@ -158,7 +158,7 @@ async def read_words(site, alert_id):
     """Return what each page calls the cluster's failure."""
     title = r"(?:<[^>]+>\s*)*([\w ]+?)\s*<span class=\"js-only\">for"
     words = {
-        "card": await find(site, "/", rf'id="failure-a-title">{title}'),
+        "card": await find(site, "/", rf'id="failure-a-title">.*?class="trouble__word">{title}'),
         "wall": await find(site, "/?view=wall", r'id="wall-sum">1 ([\w ]+)'),
         "tab's title": await find(site, "/alerts", r"<title>Alerts · 1 ([\w ]+?) ·"),
         "sidebar": await find(site, "/alerts", r'id="side-a">.*?title="a: ([\w ]+)"'),

@@ -264,7 +264,7 @@ async def test_data_loss_goes_by_its_own_name_also_during_maintenance(site):
     for _ in ("before", "during"):
         row = await read_part(site, "/", "failure-orders", "article")
         page = await read(site.client, "/clusters/orders")
-        assert row.startswith("Data loss")
+        assert row.startswith("orders Data loss")
         assert "1 data loss, 1 healthy" in page
         assert not re.search(r"\b(down|unavailable)\b", f"{row} {page}", re.IGNORECASE)
         await plan(site, "orders")

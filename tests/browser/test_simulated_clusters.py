@@ -17,6 +17,8 @@ from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until
+from tests.support.website.failing_applications import fail_applications
+from tests.support.website.fleet import set_tags
 from tests.support.website.site import Site, running_site
 from tests.support.website.trouble import report_server, set_servers
 from zkdash.common.clock import now_ms
@@ -87,7 +89,7 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await lose(site, "b")
         await open_live(page, site, "/")
         await page.keyboard.press("j")
-        await expect(page.locator("#failure-b .trouble__clusters a")).to_be_focused()
+        await expect(page.locator("#failure-b .trouble__name a")).to_be_focused()
         await page.evaluate("delete Navigator.prototype.clipboard")  # as on a site without HTTPS
         await page.keyboard.press("y")
         await expect(page.locator("#announcer")).to_have_text("Link copied")
@@ -96,14 +98,14 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await expect(dialog.get_by_label("Reason")).to_be_focused()
         await page.keyboard.press("Escape")
         await expect(dialog).to_be_hidden()
-        await page.locator("#failure-b .trouble__clusters a").focus()
+        await page.locator("#failure-b .trouble__name a").focus()
         await page.keyboard.press("a")
         await expect(page.locator("#done")).to_contain_text("Alert acknowledged: b.")
         await expect(page.locator("#done")).to_be_focused()
         await page.keyboard.press("Tab")
         await expect(page.locator("#done").get_by_role("button", name="Undo")).to_be_focused()
         await expect(page.locator("#failure-b")).to_contain_text("Acknowledged at")
-        await page.locator("#failure-b .trouble__clusters a").focus()
+        await page.locator("#failure-b .trouble__name a").focus()
         await page.keyboard.press("Enter")
         await page.wait_for_url("**/clusters/b")  # until it has loaded, the link opens a page instead of the dialog
         await page.get_by_role("link", name="Silence…").click()
@@ -252,6 +254,24 @@ async def test_column_headings_stay_visible_while_scrolling(forty_clusters: Site
     heading = page.locator("#fleet thead").get_by_text("Servers")
     await expect(heading).to_be_in_viewport()
     assert await heading.evaluate(IS_UNCOVERED)
+
+
+@pytest.mark.parametrize("width", [1280, 1440])
+async def test_bars_keep_one_line_and_rules_stay_readable_on_a_laptop(async_browser, tmp_path, width):
+    async with site_with_page(async_browser, tmp_path, "payments-europe", "b", "c") as (site, page):
+        set_tags(site, {"b": "env=prod"})
+        await fail_applications(site, "payments-europe", "kafka /kafka", "solr /solr")
+        await set_servers(site, "c", "leader, follower, down")
+        await lose(site, "b")
+        await page.set_viewport_size({"width": width, "height": 800})
+
+        for url in ("/clusters/payments-europe/charts", "/timeline?cluster=b", "/alerts", "/"):
+            await page.goto(str(site.client.make_url(url)))
+            assert (await page.locator(".bar").bounding_box())["height"] < 50, url
+        assert (await page.locator(".bar .filter-box").bounding_box())["width"] > 200
+
+        await page.goto(str(site.client.make_url("/alerts/rules")))
+        assert (await page.locator(".rule__text").first.bounding_box())["width"] > 200
 
 
 async def test_columns_appear_with_their_first_value_and_name_the_latency(

@@ -140,12 +140,12 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     assert site.platform.alerts.current.get("new").groups
     page = await site.text("/")
     assert 'button--main"' in find_card(page, "new")
-    assert read_card(page, "new").startswith("Never connected")
+    assert read_card(page, "new").startswith("new Never connected")
     site["new"].has_worked = True
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
 
     async def is_lost() -> bool:
-        return read_card(await site.text("/"), "new").startswith("Unreachable")
+        return read_card(await site.text("/"), "new").startswith("new Unreachable")
 
     await until(is_lost, what="a cluster that served before")
 
@@ -203,7 +203,7 @@ async def test_a_card_says_the_state_and_why(site: Site) -> None:
     site["a"].drop("connection reset by zk1.example:2181")
     page = await site.text("/")
     assert 'data-state="SUSPENDED"' in card(page, "a")
-    assert read_card(page, "a").startswith("Disconnected for ")
+    assert read_card(page, "a").startswith("a Disconnected for ")
     assert "connection reset by zk1.example:2181." in read_card(page, "a")
 
 
@@ -258,15 +258,10 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     for state, is_found in (("critical", True), ("degraded", True), ("warning", False), ("lost", False)):
         row = re.search(r'<article[^>]*id="failure-a"[^>]*>', await site.text(f"/?state={state}"))
         assert (" hidden" not in row[0]) == is_found, state
-    verdict = re.search(r'trouble--lost.*?"trouble__summary">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
-    assert verdict
-    assert f">Kafka</a>: {summarize_problems(kafka)[:20]}" in verdict[1]
-    assert "ZooKeeper itself is healthy." in read_card(await site.text("/"), "a")
+    assert summarize_problems(kafka)[:20] in read_card(await site.text("/clusters/a"), "a")
     degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
     site.platform.ensemble.judged("a", degraded)
-    text = (await site.text("/clusters/a")).partition("trouble__summary")[2]
-    assert text.index(summarize_problems(kafka)[:20]) < text.index("4 of 5")
-    assert "ZooKeeper itself is healthy." not in text
+    assert "Kafka has a problem: a 4 of 5 servers are serving" in read_card(await site.text("/clusters/a"), "a")
 
 
 async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
@@ -307,7 +302,7 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
     await site.settled()
     assert site.platform.alerts.current.get("a").groups
     site.bus.PubSub.publish("Applications.changed!", "a")
-    since = re.compile(rf'trouble__title(?s:(?!</h2>).)*<time datetime="{format_iso_time(earlier)[:19]}')
+    since = re.compile(rf'affected__lasted(?s:(?!</a>).)*<time datetime="{format_iso_time(earlier)[:19]}')
 
     async def shown() -> bool:
         return since.search(await site.text("/clusters/a")) is not None

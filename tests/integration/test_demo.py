@@ -195,10 +195,13 @@ def assert_sample_history_is_explained(port: int) -> None:
     def find_explained() -> list[dict[str, Any]] | None:
         url = f"/api/v1/outages?kind=downtime,planned&until={now_ms() - HOUR_MS}"
         samples = list(request(port, "GET", url).json()["outages"])
-        return samples if all(outage["fault"] in ("ensemble", "election") for outage in samples) else None
+        are_explained = all(outage["follows"] or outage["fault"] in ("ensemble", "election") for outage in samples)
+        return samples if are_explained else None
 
     outages = block_until(find_explained, "a cause for each sample outage")
     assert {outage["kind"] for outage in outages} == {"downtime", "planned"}
+    (problem,) = (outage for outage in outages if outage["follows"])
+    assert (problem["title"], problem["follows"]["expired_sessions"]) == ("Kafka problem", 2)
     lost_quorum = next(outage for outage in outages if outage["title"] == "No quorum")
     report = page(port, f"/timeline/outages/{lost_quorum['id']}")
     assert re.search(r"server\.\d stopped, then the leader server\.\d", report)
@@ -218,6 +221,8 @@ def assert_kafkas_trouble_is_only_its_teams(port: int, output: Path) -> None:
     press(port, "brokers", until="Two Kafka brokers")
     wait_until(lambda: "(to kafka-team)" in output.read_text(), 60 + patience_s(), "the alert, which waits for 30 s")
     assert (shows_kafkas_problem("Kafka team"), shows_kafkas_problem("Shop team")) == (True, False)
+    kafkas_page = request(port, "GET", f"{find_team_view(port, 'Kafka team')}/clusters/orders").text
+    assert 'id="failure-orders"' in kafkas_page  # the sample history has a problem, too
 
     press(port, "undo", until="Break something")
     wait_until(lambda: output.read_text().count("(to kafka-team)") > 1, 60 + patience_s(), "Kafka's recovery")

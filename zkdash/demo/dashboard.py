@@ -50,7 +50,7 @@ def main() -> NoReturn:
     read_config = partial(config.load, [folder / "zkdash.conf"], os.environ)
     try:
         first_config = read_config()
-        asyncio.run(_record_past(first_config.store.url, measurements))
+        asyncio.run(_record_past(first_config, measurements))
         sys.exit(app.run(first_config, read_config, extend=extend))
     except (ConfigError, StartError) as error:
         sys.exit(f"zkdash: {error}")
@@ -63,11 +63,13 @@ def _import_ahead() -> None:
     application_types()
 
 
-async def _record_past(store_url: str, measurements: Measurements) -> None:
+async def _record_past(settings: config.Config, measurements: Measurements) -> None:
     """Store a past that ends in the servers' present numbers."""
+    store_url = settings.store.url
+    orders = next(cluster for cluster in settings.clusters if cluster.name == "orders")
     await record_history(store_url, EARLIER_OUTAGES, measurements, EARLIER_HISTORY_MS, HISTORY_MS)
     outages = dict.fromkeys(measurements, 0) | PAST_OUTAGES
-    await record_history(store_url, outages, measurements, HISTORY_MS, planned=MAINTAINED_CLUSTERS)
+    await record_history(store_url, outages, measurements, HISTORY_MS, planned=MAINTAINED_CLUSTERS, with_kafka=orders)
 
     for address in measurements[FILLING_CLUSTER]:
         clusters = [name for name, servers in measurements.items() if address in servers]

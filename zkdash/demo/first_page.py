@@ -95,7 +95,7 @@ class FirstPage(SitePart):
 
     async def _mark_sample_outages(self) -> None:
         """Add a note to each made-up outage that says so."""
-        kinds = (OutageKind.DOWNTIME, OutageKind.PLANNED, OutageKind.DISCONNECT)
+        kinds = (OutageKind.DOWNTIME, OutageKind.PLANNED, OutageKind.DISCONNECT, OutageKind.APPLICATION)
         filters = OutageFilter(until=self._sample_history_until, kinds=kinds)
         while True:
             outages = await self._dashboard.outages.find(filters, _MAX_SAMPLE_OUTAGES)

@@ -5,16 +5,21 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Collection, Iterator, Mapping
+from itertools import groupby
+from operator import itemgetter
 from typing import Any
 
 from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
+from zkdash.config.clusters import ClusterConfig
 from zkdash.demo.measuring import Measurement
 from zkdash.demo.sample_outages import SampleOutage, invent_outages, invent_server_changes, invent_transitions
+from zkdash.demo.sample_problem import invent_loss, invent_problem
 from zkdash.store import Store, events, server_history
 from zkdash.store.queries import insert_one, update_row
-from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS, Connection, runs
+from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS, Connection, losses, runs
+from zkdash.timeline.events import to_event_row
 
 _MAINTENANCE_MARGIN_MS = 10 * MINUTE_MS
 _SAMPLED_PERIOD_MS = 6 * HOUR_MS
@@ -30,11 +35,13 @@ async def record_history(
     age_ms: int = 0,
     *,
     planned: Collection[str] = (),
+    with_kafka: ClusterConfig | None = None,
 ) -> None:
     """Store the history of a zkdash that watched for `length_ms` and ended `age_ms` ago.
 
     `outages` has their number for each cluster, and `servers` the present numbers of its servers by address. Only
-    outages of clusters with `servers` have a cause. Those of the `planned` clusters happen during maintenance.
+    outages of clusters with `servers` have a cause. Those of the `planned` clusters happen during maintenance. The
+    last outage of the cluster `with_kafka` causes a problem of its Kafka.
     """
     end = now_ms() - age_ms
     begin = end - length_ms
@@ -46,6 +53,9 @@ async def record_history(
         transitions += invent_transitions(cluster, invented, begin)
         roles = {address: measurement.role for address, measurement in servers.get(cluster, {}).items()}
         states += invent_server_changes(cluster, invented, roles, begin)
+    if with_kafka is not None:
+        problem = invent_problem(with_kafka.name, outages_by_cluster[with_kafka.name][-1])
+        transitions += [to_event_row(observation, run_id=0, seq=0) for observation in problem]
     transitions.sort(key=lambda row: int(row["at"]))
     states.sort(key=lambda row: int(row["at"]))
 
@@ -56,8 +66,12 @@ async def record_history(
             run_row = {"started_at": begin, "alive_at": end}
             run_id = await insert_one(connection, runs, run_row)
             numbered = [row | {"run_id": run_id, "seq": seq} for seq, row in enumerate(transitions, 1)]
-            await events.add(connection, numbered, run_row | {"id": run_id})
+            for _, rows in groupby(numbered, key=itemgetter("kind")):  # each kind has other columns
+                await events.add(connection, list(rows), run_row | {"id": run_id})
             await update_row(connection, runs, run_id, stopped_at=end)
+            if with_kafka is not None:
+                loss = invent_loss(with_kafka.name, with_kafka.path, outages_by_cluster[with_kafka.name][-1])
+                await insert_one(connection, losses, loss)
             if states:
                 await server_history.add_state_changes(connection, states)
             for cluster in planned:

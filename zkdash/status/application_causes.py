@@ -52,11 +52,14 @@ class OwnZnodes:
     roots: Sequence[str] = ("/",)
 
     def __contains__(self, path: object) -> bool:
-        ancestor: str | None = str(path)
+        return isinstance(path, str) and self._is_in_a_place(path) and any(is_within(path, root) for root in self.roots)
+
+    def _is_in_a_place(self, path: str) -> bool:
+        ancestor: str | None = path
         while ancestor is not None:  # ClickHouse has thousands of places
             place = self.place_by_path.get(ancestor)
-            if place is not None and place.contains(str(path)):
-                return any(is_within(str(path), root) for root in self.roots)
+            if place is not None and place.contains(path):
+                return True
             ancestor = paths.parent(ancestor)
         return False
 

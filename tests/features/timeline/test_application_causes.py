@@ -154,6 +154,8 @@ async def test_open_pages_follow_the_evidence_within_a_chroot(site):
     loss_id = await record_expiries(site, "a", problem.started_at, f"/prod{NODE}")
     await review_again(site)
     assert "1 of its sessions" in await message_with(viewer, "Caused by")
+    (in_memory,) = site.platform.status._collect_signals(site["a"]).ongoing_outages
+    assert in_memory.is_caused
 
     await site.platform.store.write(queries.save_loss, loss_id, {"kind": "client"})
     await review_again(site)

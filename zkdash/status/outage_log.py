@@ -108,11 +108,6 @@ class OutageLog:
         rows = await self._store.read(outage_rows.find_marked, clusters, since, limit, teams)
         return {outage_from_row(row): row["marked_at"] for row in rows}
 
-    async def find_followers(self, outage: Outage, teams: Teams, limit: int) -> list[Outage]:
-        """Return the first problems of applications that follow an outage, in the order in which they began."""
-        records = await self._read_records(outage_rows.find_followers, outage.ids, teams, limit)
-        return sorted(join_parts(records), key=lambda record: (record.started_at, record.id))
-
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
         await self._recorder.wait_for_recorded_events()
         return await self._to_records(await self._store.read(query, *arguments))

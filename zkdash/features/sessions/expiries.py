@@ -7,14 +7,14 @@ from zkdash.features.sessions.verdict import LossKind
 from zkdash.status.application_causes import Expiry
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.facts import Clusters
 
 _FAULTS_OF_CLIENTS = (LossKind.CLIENT, LossKind.NETWORK, LossKind.TIMEOUT, LossKind.NOT_CLOSED)
 _MAX_LOSSES = 200
 
 
 async def read_expiries(
-    store: Store, clusters: ClusterService, events: EventService, name: str, since: int, until: int
+    store: Store, clusters: Clusters, events: EventService, name: str, since: int, until: int
 ) -> list[Expiry]:
     """Return the sessions of the losses that overlap a period (UTC ms). Raises StoreUnavailable."""
     cluster = clusters.get(name)

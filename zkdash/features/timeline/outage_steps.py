@@ -8,6 +8,7 @@ from itertools import pairwise
 
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
 from zkdash.common.words import capitalise, count
+from zkdash.features.timeline.followers import read_followers
 from zkdash.features.timeline.outage_page.recording import MAX_ROWS, PROBE_MARGIN_MS, read_narrow_window
 from zkdash.status.down_periods import DownPeriod
 from zkdash.status.outage_parts import JoinedOutage
@@ -54,7 +55,7 @@ async def read_outage_steps(visible: Visible, outage: Outage, since: int, now: i
     entries = [*_describe_edges_of_maintenance(outage), *await _read_responses(visible, outage, window.start)]
     changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
     entries = [*list_entries(events, changes, window.start), *entries]
-    entries += map(_describe_follower, await visible.outages.find_followers(outage))
+    entries += map(_describe_follower, await read_followers(visible, outage))
     if outage.first_expired_at is not None:
         text = f"{outage.expired_sessions:,} of its sessions expired"
         entries.append(Entry(at=outage.first_expired_at, kind=EntryKind.ALERTS, text=text))

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 from aiohttp import web
 
+from zkdash.features.timeline.followers import read_followers
 from zkdash.features.timeline.outage_page import marking
 from zkdash.features.timeline.outage_page.marking import CountsAs
 from zkdash.status.marks import MarkConflict, Marking
@@ -243,7 +244,7 @@ async def _read_details(request: web.Request) -> OutageDetails:
         more_incidents=len(alerts) == MAX_ALERTS_OF_OUTAGE,
         mark=marked and OutageMarkJson.from_object(marked, counts_as=CountsAs.of(marked.mark)),
         other_path_ids=[other.id for other in await marking.find_on_other_paths(visible, outage)],
-        followed_by=[_to_link(problem.id, problem) for problem in await visible.outages.find_followers(outage)],
+        followed_by=[_to_link(problem.id, problem) for problem in await read_followers(visible, outage)],
     )
 
 

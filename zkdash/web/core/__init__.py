@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from zkdash.history import HistoryService
     from zkdash.history.state_log import ServerStateLog
     from zkdash.replicas.service import ReplicaService
+    from zkdash.status.application_causes import ReadExpiries
     from zkdash.status.blindness import BlindPeriods
     from zkdash.status.outage_log import OutageLog
     from zkdash.status.service import StatusService
@@ -57,6 +58,7 @@ class Dashboard(Protocol):
     events: EventService
     outages: OutageLog
     blind_periods: BlindPeriods
+    read_expiries: ReadExpiries
     alerts: AlertService
     heartbeat: Heartbeat
     ensemble: EnsembleService

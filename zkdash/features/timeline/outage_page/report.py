@@ -47,7 +47,7 @@ from zkdash.web.components.applications import build_application_url, find_appli
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
-from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, MAX_FOLLOWERS, Visible
+from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, Visible
 
 MAX_CHART_SPAN_MS = 90 * DAY_MS
 """Reading metrics takes time for each day, and a wrong clock can date an outage back by decades."""
@@ -65,6 +65,9 @@ class OutageReport:
     acknowledged: Incident | None
     clients: AffectedClients | None
     expired: ExpiredSessions | None
+    are_sessions_unchecked: bool
+    followed: Outage | None
+    """The outage of ZooKeeper that an application's problem follows."""
     applications: Mapping[str, str]
     """Their URLs by title."""
     alerts: Sequence[Incident] = ()
@@ -76,15 +79,6 @@ class OutageReport:
     first_notified_at: int | None = None
     marking: Marking | None = None
     planned: Sequence[PlannedWork] = ()
-    followed: Outage | None = None
-    """The outage of ZooKeeper that an application's problem follows."""
-    followers: Sequence[Outage] = ()
-    """The problems of applications that follow an outage of ZooKeeper."""
-    are_sessions_unchecked: bool = False
-
-    @property
-    def may_have_more_followers(self) -> bool:
-        return sum(len(each.ids) for each in self.followers) == MAX_FOLLOWERS
 
     @property
     def may_have_more_alerts(self) -> bool:
@@ -132,7 +126,6 @@ async def read_outage_report(request: web.Request, visible: Visible, outage: Out
         marking=await read_marking(request, outage),
         planned=planned.get(outage.id, ()),
         followed=None if outage.follows_id is None else await visible.outages.get(outage.follows_id),
-        followers=await visible.outages.find_followers(outage),
         are_sessions_unchecked=cluster is not None and are_sessions_unchecked(request, cluster),
     )
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.network.faults import FaultProxy
+from tests.support.network.faults import Proxy
 from tests.support.servers.replay import sessions
 from tests.support.servers.software import wait_summary
 from tests.support.servers.zookeeper import ZooKeeperServer
@@ -14,7 +14,7 @@ CONFIG = f"[zookeeper]\nadmin = off\nsession_timeout = {SESSION_TIMEOUT_S}s\n[ru
 
 def test_problem_is_caused_by_the_outage_in_which_its_sessions_expired(tmp_path, zkdash):
     server = ZooKeeperServer(tmp_path / "server", config={"maxSessionTimeout": "12000"})
-    with server, FaultProxy(server.address) as tunnel, sessions(tunnel.address) as clients:
+    with server, Proxy(server.address) as tunnel, sessions(tunnel.address) as clients:
         clients.replay("kafka", "/prod/kafka")
         dash = zkdash(f"prod={server.address}/prod", config=CONFIG).start()
         wait_summary(dash, "kafka", "3 brokers, 6 topics")

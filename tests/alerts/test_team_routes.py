@@ -367,7 +367,13 @@ async def test_upgrade_during_an_outage_of_an_application_sends_nothing_twice(tm
                 )
             database.execute("DROP INDEX ix_server_changes_roles")
             database.execute("DROP INDEX ix_outages_followers")
-            for column in ("follows_id", "follows_started_at", "expired_sessions", "first_expired_at"):
+            for column in (
+                "follows_id",
+                "follows_started_at",
+                "follows_election",
+                "expired_sessions",
+                "first_expired_at",
+            ):
                 database.execute(f"ALTER TABLE outages DROP COLUMN {column}")
             database.execute("UPDATE alembic_version SET version_num = '0041'")
 

@@ -11,6 +11,7 @@ from zkdash.rules.rule import Impact
 from zkdash.status.application_causes import Expiry, find_own_znodes, link_to_outage
 from zkdash.status.outages import Outage
 from zkdash.status.review import plan_next_review
+from zkdash.status.story import FaultLocation
 
 NODE = "/solr/live_nodes/1"
 ALIASES = PathAliases()
@@ -71,12 +72,21 @@ def test_cause_comes_before_a_later_outage_that_was_only_followed():
     [
         ({"is_own_fault": True}, (None, 0)),
         ({"impact": Impact.NONE}, (None, 0)),
+        ({"impact": Impact.NONE, "fault": FaultLocation.SERVER}, (None, 0)),
+        ({"impact": Impact.NONE, "fault": FaultLocation.ELECTION}, (1, 1)),
         ({"impact": Impact.NO_WRITES, "ended_at": None}, (1, 1)),
         ({"is_planned": True}, (1, 1)),
     ],
 )
 def test_problem_only_follows_what_kept_clients_from_using_zookeeper(change, expected):
     assert link(161, expiry(160), outages=[replace(OUTAGE, **change)]) == expected
+
+
+def test_election_does_not_take_the_blame_from_an_outage():
+    election = replace(
+        OUTAGE, id=2, impact=Impact.NONE, fault=FaultLocation.ELECTION, started_at=130_000, ended_at=131_000
+    )
+    assert link(161, expiry(160), outages=[OUTAGE, election]) == (1, 1)
 
 
 def test_revised_evidence_takes_a_cause_back():

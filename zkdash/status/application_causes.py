@@ -14,6 +14,7 @@ from zkdash.common.paths import is_within
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.team_paths import find_common_ancestor, from_stored_paths
 from zkdash.status.outages import Outage
+from zkdash.status.story import FaultLocation
 from zkdash.zookeeper import paths
 
 FOLLOWS_WITHIN_MS = 2 * MINUTE_MS
@@ -96,9 +97,12 @@ def find_last_expiry_time(outage_ended_at: int, timeout_ms: int) -> int:
 def link_to_outage(
     problem: Outage, began_at: int, outages: Iterable[Outage], expiries: Iterable[Expiry], own: Container[str]
 ) -> Outage:
-    """Return an application's record with the latest of these outages that caused it, or else that it followed."""
+    """Return an application's record with the latest of these outages that caused it, or else that it followed.
+
+    An election only comes into question if no longer outage does.
+    """
     earlier = [outage for outage in outages if outage.is_of_zookeeper and outage.started_at <= began_at]
-    earlier.sort(key=lambda outage: outage.started_at, reverse=True)
+    earlier.sort(key=lambda outage: (not outage.is_disconnect, outage.started_at), reverse=True)
     suspects = [expiry for expiry in expiries if _may_have_led_to_problem(expiry, began_at, own)]
 
     for outage in earlier:
@@ -123,6 +127,7 @@ def _link(problem: Outage, outage: Outage | None, expiry_times: Sequence[int]) -
         problem,
         follows_id=None if outage is None else outage.id,
         follows_started_at=None if outage is None else outage.started_at,
+        follows_election=outage is not None and outage.is_disconnect and outage.fault is FaultLocation.ELECTION,
         expired_sessions=len(expiry_times),
         first_expired_at=min(expiry_times, default=None),
     )

@@ -13,11 +13,12 @@ from tests.support.website.fleet import lose
 from tests.support.website.html import Page
 from tests.support.website.overview import find_card, read_card
 from tests.support.website.people import Door, grant, may
-from tests.support.website.share_links import share
+from tests.support.website.share_links import creating_links_of_edition, share
 from tests.support.website.signed import OURS
 from tests.support.website.site import message, message_with, running_site
 from tests.support.website.trouble import set_servers
 from zkdash.access.permissions import Role
+from zkdash.access.policies import CURRENT_EDITION, SIXTH_EDITION
 from zkdash.status.topics import OUTAGES_CHANGED
 
 KAFKA, SOLR = "kafka /kafka", "solr /solr"
@@ -105,6 +106,9 @@ async def test_open_card_learns_which_outage_each_problem_follows(site, monkeypa
 
     lines = await read_lines(site)
     assert [re.findall("Caused by|Followed", line) for line in lines] == [["Followed"], ["Caused by"], []]
+    for edition in (SIXTH_EDITION, CURRENT_EDITION):
+        with creating_links_of_edition(edition):
+            assert ("Caused by" in await site.text(await share(site, "/"))) == (edition == CURRENT_EDITION)
 
 
 async def test_team_sees_only_its_own_line(site):

@@ -13,6 +13,7 @@ from tests.support.website.html import Page
 from tests.support.website.people import Door, person
 from tests.support.website.share_links import creating_links_of_edition, share
 from tests.support.website.site import config_of, message, message_with, running_site
+from tests.support.website.trouble import disconnect_briefly
 from zkdash.access.permissions import Role
 from zkdash.access.policies import CURRENT_EDITION, SIXTH_EDITION
 from zkdash.common.clock import now_ms
@@ -20,7 +21,7 @@ from zkdash.features.sessions import queries
 from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.timeline.story_view import MAX_LOSSES
 from zkdash.store import outages as outage_rows
-from zkdash.store.outages import OutageFilter
+from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.queries import update_rows
 from zkdash.store.schema import outages
 
@@ -103,6 +104,22 @@ async def test_list_postmortems_and_api_say_the_same(site):
     ]
     followers = json.loads(await site.text(f"/api/v1/outages/{past.outage.id}"))["followed_by"]
     assert [(each["id"], each["caused"]) for each in followers] == [(past.solr.id, True), (past.kafka.id, False)]
+
+
+async def test_election_that_cost_a_session_is_the_cause(site):
+    site.add(config_of("a"))
+    site["a"].connect()
+    await site.settled()
+    await disconnect_briefly(site, "a")
+    await site.platform.store.write(update_rows, outages, outages.c.cluster == "a", fault="election", review_at=None)
+    (election,) = await site.platform.outages.find(OutageFilter(kinds=(OutageKind.DISCONNECT,)), 1)
+    await record_expiries(site, "a", election.ended_at + 40_000, NODE, kind="election")
+    solr = await record_problem(site, "a", "solr /solr", election.ended_at + 41_000)
+
+    report = await read(site, url_of(solr))
+    assert "Caused by the election at" in report
+    assert "1 of its sessions expired 40 s later" in report
+    assert "Caused SolrCloud problem" in await read(site, url_of(election))
 
 
 @pytest.mark.gate

@@ -73,7 +73,8 @@ class ProblemLines:
         # Their subjects aren't redacted, and only serve to tell which application they are about.
         self._stored_alerts = dashboard.alerts.current.get(card.cluster.name).limit_to(card.team)
         self._subject_by_id = {alert.id: alert.subject for alert in self._stored_alerts.incidents}
-        self._outages = dashboard.status.list_application_outages(card.cluster.name, card.team)
+        outages = dashboard.status.list_application_outages(card.cluster.name, card.team)
+        self._outages = list(map(Reader(dashboard, viewer).redact_outage, outages))
 
     def build(self, described: Sequence[Incident] = ()) -> list[ProblemLine]:
         """Return the lines, without the alerts that the card has `described` in its head."""

@@ -46,7 +46,8 @@ def describe_link(problem: Outage, followed: Outage) -> LinkWords:
     delay_ms = at - followed.end_as_of(at)
     is_start_known = problem.is_caused or not problem.is_continuation
     has_delay = is_start_known and delay_ms >= _MIN_DELAY_MS and not (followed.is_unwatched or followed.is_continued)
-    return LinkWords(format_heading(followed).lower(), format_duration(delay_ms) if has_delay else "")
+    words = format_duration(followed.duration_ms(at)) if followed.is_disconnect else format_heading(followed).lower()
+    return LinkWords(words, format_duration(delay_ms) if has_delay else "")
 
 
 def choose_badge(outage: Outage) -> Badge:

@@ -133,6 +133,12 @@ def test_trouble_outweighs_a_gap_and_names_it():
     assert found.outages.context[-1].startswith("Not monitored until")
 
 
+def test_outage_is_only_trouble_where_zkdash_saw_it():
+    across_restart = record(900, unmonitored_ms=600_000)
+    assert judge(records=[across_restart], monitored=[]).title == "Not monitored"
+    assert judge(records=[across_restart], monitored=[seconds(1000, 1600)]).verdict == "trouble"
+
+
 def test_missing_records_are_no_all_clear():
     assert judge(may_lack_records=True).title == "Not known yet"
 

@@ -14,7 +14,7 @@ from tests.support.website.people import Door, person
 from tests.support.website.share_links import creating_links_of_edition, share
 from tests.support.website.site import message, message_with, running_site
 from tests.support.website.team_views import share_team_view
-from tests.support.website.trouble import report_server
+from tests.support.website.trouble import report_rule, report_server
 from zkdash.access.permissions import Role
 from zkdash.access.policies import CURRENT_EDITION, SIXTH_EDITION
 from zkdash.common.clock import format_iso_time, now_ms
@@ -82,6 +82,13 @@ async def test_page_and_api_follow_the_range(tmp_path, store_url):
             unseen = await ask(site, between(start, start + HOUR_MS))
             assert (unseen["title"], unseen["not_monitored"]) == ("Not monitored", seconds)
             assert "None" not in await read_verdict(site, f"{TIMELINE}&{between(start, start + HOUR_MS)}")
+
+
+async def test_ongoing_outage_says_nothing_about_tomorrow(site):
+    await record_past_outage(site, "a")
+    await report_rule(site, "a", "sync-timeout")
+    assert (await ask(site, between(now_ms() - 1000, now_ms() + DAY_MS)))["verdict"] == "trouble"
+    assert (await ask(site, between(now_ms() + HOUR_MS, now_ms() + DAY_MS)))["title"] == "Not monitored"
 
 
 async def test_problems_of_applications_never_count(site):

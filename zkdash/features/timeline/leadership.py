@@ -9,8 +9,8 @@ from zkdash.status.down_periods import MAX_ELECTION_MS
 from zkdash.status.uptime import Period
 from zkdash.web.components.chronology import list_elections
 
-MAX_ELECTIONS = 200
-"""No more than the newest so many are read."""
+MAX_ROLE_CHANGES = 600
+"""No more than the newest so many are read. An election usually has two or three."""
 _WRITING_ROLES = (ServerState.LEADER, ServerState.STANDALONE)
 
 
@@ -21,6 +21,7 @@ class Leadership:
     leader: str = ""
     """The last one that zkdash saw by the end of the range."""
     elections: Sequence[ServerStateChange] = ()
+    may_have_more: bool = False
     has_undated_election: bool = False
     """Whether one happened in a monitoring gap that reaches beyond the range."""
     is_standalone: bool = False
@@ -58,6 +59,7 @@ def find_leadership(changes: Sequence[ServerStateChange], window: Period, monito
         leader_changes=leader_changes,
         leader=next((change.server for change in reversed(leader_changes) if change.at <= window.end), ""),
         elections=elections,
+        may_have_more=len(changes) >= MAX_ROLE_CHANGES,
         has_undated_election=bool(undated),
         is_standalone=not leader_changes and ServerState.STANDALONE in states | {change.was for change in changes},
         silence=next(silences, None),

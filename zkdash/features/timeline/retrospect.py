@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.words import as_sentence, capitalise, count, first_sentence, listed
 from zkdash.features.sessions.verdict import LossKind
-from zkdash.features.timeline.leadership import MAX_ELECTIONS, Leadership
+from zkdash.features.timeline.leadership import Leadership
 from zkdash.features.timeline.retrospect_facts import (
     KINDS_CAUSED_BY_ZOOKEEPER,
     Expiries,
@@ -19,7 +19,7 @@ from zkdash.features.timeline.retrospect_facts import (
 )
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
-from zkdash.status.uptime import Period
+from zkdash.status.uptime import Period, intersect_periods
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.outage_kinds import is_election
 from zkdash.web.core.formatting import format_value
@@ -132,7 +132,15 @@ def _has_long_gap(facts: Facts) -> bool:
 
 def list_failures(facts: Facts) -> list[SimilarRecords]:
     """Return the records in which clients are known to have been unable to use ZooKeeper, planned or not."""
-    return [each for each in facts.records if _is_failure(each.longest)]
+    return [each for each in facts.records if _is_failure(each.longest) and _was_seen(each, facts)]
+
+
+def _was_seen(records: SimilarRecords, facts: Facts) -> bool:
+    """An outage continues across a restart of zkdash, although the cluster may have been back in between."""
+    outage = records.longest
+    if records.count > 1 or not outage.has_monitoring_gap:
+        return True
+    return bool(intersect_periods([Period(outage.started_at, outage.end_as_of(facts.now))], facts.monitored))
 
 
 def list_unproven(facts: Facts) -> list[SimilarRecords]:
@@ -240,6 +248,8 @@ def _list_mentions(facts: Facts) -> list[str]:
         mentions.append(f"An outage ended just before, at {format_iso_time(ended_at)}")
     if denied := [each for each in facts.records if each.longest.kind is OutageKind.NOT_AN_OUTAGE]:
         mentions.append(f"{count(count_records(denied), 'record is', 'records are')} marked as not an outage")
+    if any(each.longest.is_disconnect and each.longest.fault in _UNEXPLAINED_FAULTS for each in facts.records):
+        mentions.append("zkdash was briefly disconnected for an unknown reason")
     was_cut_off = any(each.longest.is_own_fault for each in facts.records)
     if facts.monitored and not was_cut_off:
         for servers, state in ((facts.down_servers, "down"), (facts.silent_servers, "unresponsive")):
@@ -282,7 +292,7 @@ def _judge_elections(facts: Facts) -> Finding:
 
 
 def _describe_elections(number: int, leadership: Leadership, evidence: str) -> Finding:
-    text = f"At least {number:,} elections" if number >= MAX_ELECTIONS else count(number, "election")
+    text = ("At least " if leadership.may_have_more else "") + count(number, "election")
     if not leadership.elections:
         return Finding(RowOutcome.TROUBLE, text, context=["All clients had to reconnect"], evidence=evidence)
 
@@ -355,13 +365,11 @@ def _describe_unchecked_sessions(facts: Facts) -> Finding | None:
 
 def _judge_latency(facts: Facts) -> Finding:
     measured = _judge_measurements(facts)
-    if not facts.slowness_alerts:
+    if not facts.slowness_alerts or not facts.monitored:
         return measured
 
     first = facts.slowness_alerts[0]
-    others = (
-        [f"{count(len(facts.slowness_alerts) - 1, 'more alert')} about slowness"] if facts.slowness_alerts[1:] else []
-    )
+    others = ["There were more alerts about slowness"] if facts.slowness_alerts[1:] else []
     latency = [] if facts.latency is None else [f"Latency of up to {_format_ms(facts.latency.peak_ms)}"]
     return Finding(
         RowOutcome.TROUBLE,

@@ -32,7 +32,7 @@ class RetrospectRow(Fields):
     sentence: The finding and its context.
     url: The page with the evidence; null if there is none.
     count: How many outages, elections, or sessions that ZooKeeper has lost, are recorded. For latency: how many
-        alerts about slowness. Unless the outcome is fine, 0 doesn't mean that there were none.
+        alerts about slowness, up to 20. Unless the outcome is fine, 0 doesn't mean that there were none.
     """
 
     outcome: RowOutcome

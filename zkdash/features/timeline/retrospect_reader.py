@@ -17,7 +17,7 @@ from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.sessions.views import find_visibility
 from zkdash.features.timeline import queries
 from zkdash.features.timeline.latency import read_latency
-from zkdash.features.timeline.leadership import MAX_ELECTIONS, find_leadership
+from zkdash.features.timeline.leadership import MAX_ROLE_CHANGES, find_leadership
 from zkdash.features.timeline.queries import RangeQuery, RangeRows
 from zkdash.features.timeline.retrospect import Retrospect, judge_range
 from zkdash.features.timeline.retrospect_facts import (
@@ -56,17 +56,7 @@ async def read_retrospect(
     watched = await dashboard.outages.read_monitored(name, window.start, window.end)
     monitored = intersect_periods([window], watched or ())
 
-    query = RangeQuery(
-        cluster=name,
-        since=window.start,
-        until=window.end,
-        now=now,
-        records_since=window.start - JUST_BEFORE_MS,
-        changes_until=window.end + MAX_ELECTION_MS,
-        max_changes=3 * MAX_ELECTIONS,
-        alerts_until=window.end + MAX_FIRING_DELAY_MS,
-        slowness_rules=[rule for rule, kind in incident_types().items() if kind.cause is CauseGroup.SLOWNESS],
-    )
+    query = _build_query(name, window, now)
     rows = await dashboard.store.read(queries.read_range, query, dashboard.events.cluster_log.find_shared_rows([name]))
     changes = sorted([*rows.last_changes, *rows.role_changes], key=lambda row: (row["at"], row["id"]))
     down_servers = _list_servers(rows, ServerState.DOWN)
@@ -97,6 +87,22 @@ async def read_retrospect(
     return judge_range(facts)
 
 
+def _build_query(cluster: str, window: Period, now: int) -> RangeQuery:
+    if window.start == window.end:  # the range lies in the future, so what is going on now isn't in it
+        window = Period(0, 0)
+    return RangeQuery(
+        cluster=cluster,
+        since=window.start,
+        until=window.end,
+        now=now,
+        records_since=window.start - JUST_BEFORE_MS,
+        changes_until=window.end + MAX_ELECTION_MS,
+        max_changes=MAX_ROLE_CHANGES,
+        alerts_until=window.end + MAX_FIRING_DELAY_MS,
+        slowness_rules=[rule for rule, kind in incident_types().items() if kind.cause is CauseGroup.SLOWNESS],
+    )
+
+
 def _list_servers(rows: RangeRows, state: ServerState) -> list[str]:
     return sorted({row["server"] for row in (*rows.last_changes, *rows.absences) if row["now"] == state})
 
@@ -121,9 +127,8 @@ async def _count_expiries(
     dashboard = visible.unfiltered
     paths = [cluster.config.path.rstrip("/") + path for path in team]
     shared = dashboard.events.cluster_log.find_shared_rows([cluster.name])
-    for row in await dashboard.store.read(
-        queries.find_losses_below, query, shared, paths=paths, limit=MAX_LOSSES_OF_TEAM
-    ):
+    losses = await dashboard.store.read(queries.find_losses_below, query, shared, paths=paths, limit=MAX_LOSSES_OF_TEAM)
+    for row in losses:
         if row["kind"] in kinds_of_clients:
             own[LossKind(row["kind"])] += sum(_has_znode_below(each, paths) for each in orjson.loads(row["sessions"]))
     return +own
@@ -164,8 +169,6 @@ def _find_end_of_slowness(alert: Incident) -> float:
     """A rule that looks back keeps firing for five minutes after the last pause or stall."""
     if alert.resolved_at is None:
         return float("inf")
-    return (
-        max(alert.resolved_at - WINDOW_MS, alert.opened_at)
-        if incident_types()[alert.rule].looks_back
-        else alert.resolved_at
-    )
+    if incident_types()[alert.rule].looks_back:
+        return max(alert.resolved_at - WINDOW_MS, alert.opened_at)
+    return alert.resolved_at

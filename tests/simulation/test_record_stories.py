@@ -105,3 +105,19 @@ def test_rename_just_after_a_freeze_does_not_delay_the_record():
     outcome = play_and_judge(write("freeze 1", 2, "rename 1", 33, "start 1", 15, voters=1))
     (record,) = [each for each in outcome.past_by_path[1].records if each["kind"] == "downtime"]
     assert record["span"].length > 32
+
+
+@pytest.mark.parametrize(
+    ("steps", "title", "impact"),
+    [
+        (("freeze 1 2", 9, "start 1 2"), "Only partly monitored", "writes may have hung"),
+        (("kill 1", 20, "freeze 2", 9, "start 1 2"), "Only partly monitored", "writes may have hung"),
+        (("freeze 1", 9, "start 1", 5, "freeze 2", 9, "start 2"), "No sign of trouble", "could read and write"),
+    ],
+    ids=["two frozen", "one dead and one frozen", "in turn"],
+)
+def test_majority_that_hangs_before_the_leader_notices_is_no_all_clear(steps, title, impact):
+    api, page = "clusters/orders/retrospect?from=2027-03-08T03:00:22", "/timeline?view=outages&cluster=orders"
+    outcome = play_and_judge(write(10, *steps, 20, f"read {api}", f"read {page}", 1, words=("srvr",)))
+    assert outcome.responses_by_url[api][0]["title"] == title
+    assert impact in outcome.responses_by_url[page][0]

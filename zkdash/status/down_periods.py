@@ -22,6 +22,7 @@ SAME_MOMENT_MS = 10_000
 """The session, the probes and the rules may date one failure so far apart."""
 MAX_ELECTION_MS = 15_000
 """No server is serving during an election, so a running one only counts as down after this time."""
+_MIN_OVERLAP_MS = 1_000
 _RUNNING_STATES = (ServerState.READ_ONLY, ServerState.NOT_SERVING)
 _STATES_WORST_FIRST = (
     ServerState.DOWN,
@@ -68,6 +69,8 @@ class DownPeriod:
     is_at_risk_now: bool = False
     at_risk_ms: int = 0
     unmonitored_ms: int = 0
+    without_majority: tuple[Period, ...] = ()
+    """When too few voters responded for a quorum. A leader only notices that after `syncLimit`, but writes hang."""
 
     @property
     def is_at_risk(self) -> bool:
@@ -105,6 +108,8 @@ class ClusterRecord:
     alerts: Collection[Incident]
     is_at_risk_now: bool
     has_always_had_three_voters: bool = False
+    tolerated_failures: int | None = None
+    observers: Collection[str] = ()
     failed_now: Collection[str] = ()
     """The servers that the verdict counts as failed."""
 
@@ -256,4 +261,19 @@ def _join(record: ClusterRecord, absences: Sequence[Absence], at_risk: PeriodInd
         is_at_risk_now=is_ongoing and record.is_at_risk_now,
         at_risk_ms=min(at_risk_ms, end - start - unmonitored_ms),
         unmonitored_ms=unmonitored_ms,
+        without_majority=tuple(_find_times_without_majority(record, absences)),
     )
+
+
+def _find_times_without_majority(record: ClusterRecord, absences: Sequence[Absence]) -> Iterator[Period]:
+    """A leader notices at once that servers have stopped, so at least one of them must be silent."""
+    if record.tolerated_failures is None:
+        return
+    proven = [each for each in absences if not (each.is_unproven or each.is_rough or each.server in record.observers)]
+    if len({each.server for each in proven}) <= record.tolerated_failures:
+        return
+    for last in proven:
+        together = [each for each in proven if each.start <= last.start <= each.end - _MIN_OVERLAP_MS]
+        if len(together) > record.tolerated_failures and any(each.state is ServerState.SILENT for each in together):
+            # If the leader stays beyond an election's time, it has only been zkdash that couldn't reach them.
+            yield Period(last.start, min(last.start + MAX_ELECTION_MS, *(each.end for each in together)))

@@ -22,6 +22,7 @@ from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, Ses
 from zkdash.features.timeline.story_view import MAX_LOSSES
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.periods import FOREVER
 from zkdash.store.queries import update_rows
 from zkdash.store.schema import outages
 
@@ -205,7 +206,7 @@ async def _have_all_ended(site):
     ("visibility", "words"),
     [
         (CHECKED, "None"),
-        (replace(CHECKED, checked_since=now_ms()), "None recorded"),
+        (replace(CHECKED, checked_since=FOREVER), "None recorded"),
         (None, "None recorded"),
         (replace(CHECKED, checked_since=None, is_prevented_by_servers=True), "Not checked"),
     ],

@@ -9,7 +9,7 @@ from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, Ses
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.latency import Interval, Latency
 from zkdash.features.timeline.leadership import Leadership, find_leadership
-from zkdash.features.timeline.retrospect import judge_range
+from zkdash.features.timeline.retrospect import has_long_gap, judge_range
 from zkdash.features.timeline.retrospect_facts import Expiries, Facts, SimilarRecords, SlownessAlert
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import UNREACHABLE, Outage
@@ -41,7 +41,9 @@ CALM = Facts(
 
 
 def judge(**changes):
-    return judge_range(replace(CALM, **changes))
+    facts = replace(CALM, **changes)
+    around = [seconds(0, 1000), seconds(2000, 3000)]
+    return judge_range(replace(facts, has_long_gap=has_long_gap(WINDOW, [*around, *facts.monitored], facts.now)))
 
 
 def record(lasts_s=23, count=1, **fields):
@@ -125,6 +127,19 @@ def test_gap_above_ten_seconds_leaves_no_row_at_none(monitored, title, text):
     assert found.title == title
     assert found.outages.sentence.startswith(text)
     assert (found.elections.text == "None") == (found.sessions.text == "None") == (found.verdict == "no-sign")
+
+
+@pytest.mark.parametrize(
+    ("gap", "window", "is_long"),
+    [
+        (seconds(100, 130), seconds(50, 102), True),
+        (seconds(100, 130), seconds(50, 100), False),
+        (seconds(100, 109), seconds(50, 150), False),
+        (seconds(100, 109), seconds(98, 108), True),
+    ],
+)
+def test_gap_counts_as_a_whole_or_as_half_of_the_range(gap, window, is_long):
+    assert has_long_gap(window, [Period(0, gap.start), Period(gap.end, 200_000)], now=200_000) == is_long
 
 
 def test_trouble_outweighs_a_gap_and_names_it():

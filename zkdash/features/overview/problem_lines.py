@@ -159,7 +159,8 @@ class ProblemLines:
 
         name, _, path = alert.subject.partition(" ")
         if alert.rule == ZNODE_RULE:
-            line = replace(line, name=f"{alert_name} {name}", path=path if path.startswith("/") else "")
+            is_path_new = path.startswith("/") and not line.text.startswith(path)
+            line = replace(line, name=f"{alert_name} {name}", path=path if is_path_new else "")
         elif is_about_application(alert.rule):  # it can't be read now, has just recovered, or only holds a lock
             line = replace(
                 line,

@@ -121,6 +121,15 @@ class DownRow:
 
     @property
     def impact(self) -> str:
+        doubtful = [time for period in self.periods for time in period.without_majority]
+        if doubtful and (not self.is_ongoing or doubtful[-1].end == self.last.end):
+            return "For a while, too few servers responded for a quorum, so writes may have hung."
+        is_any_silent = any(each.state is ServerState.SILENT for period in self.periods for each in period.absences)
+        hanging = " An unresponsive server holds up its own clients until they move." if is_any_silent else ""
+        return self._impact_with_quorum + hanging
+
+    @property
+    def _impact_with_quorum(self) -> str:
         if self.is_ongoing:
             risk = " One more failure would take the cluster down." if self.last.is_at_risk_now else ""
             return f"Clients can read and write.{risk}"

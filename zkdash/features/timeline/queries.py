@@ -29,6 +29,7 @@ from zkdash.store.server_history import select_last_state_changes
 
 _CLUSTER = bindparam("cluster", type_=Text)
 _SINCE, _UNTIL = bindparam("since", type_=BigInteger), bindparam("until", type_=BigInteger)
+_CHANGES_UNTIL = bindparam("changes_until", type_=BigInteger)
 _ID_LIMIT = literal(2**32, BigInteger)
 _SELECT_STORED_SERVERS = select(probed_servers).where(probed_servers.c.cluster == _CLUSTER)
 _change = server_changes.c
@@ -104,7 +105,7 @@ def _select_longest_records() -> Select[Any]:
 
 @cache
 def _select_role_changes() -> Select[Any]:
-    is_in_range = (_change.at > _SINCE) & (_change.at <= bindparam("changes_until", type_=BigInteger))
+    is_in_range = (_change.at > _SINCE) & (_change.at <= _CHANGES_UNTIL)
     query = select(server_changes).where(_change.cluster == _CLUSTER, is_in_range, text(f"({IS_ROLE_CHANGE})"))
     return query.order_by(_change.at.desc()).limit(bindparam("max_changes", type_=Integer))
 
@@ -116,7 +117,8 @@ def _select_absences() -> Select[Any]:
         _change.cluster == _CLUSTER,
         _change.server == servers.c.value,
         _change.at > _SINCE,
-        _change.at <= _UNTIL,
+        _change.at <= _CHANGES_UNTIL,  # a server only counts as silent after two probes
+        func.coalesce(_change.since, _change.at) <= _UNTIL,
         (_change.now == "down") | (_change.now == "silent"),
     )
     first = absences.order_by(_change.at).limit(1).scalar_subquery()

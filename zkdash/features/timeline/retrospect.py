@@ -19,7 +19,7 @@ from zkdash.features.timeline.retrospect_facts import (
 )
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
-from zkdash.status.uptime import Period, intersect_periods
+from zkdash.status.uptime import Period, intersect_periods, subtract_periods
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.outage_kinds import is_election
 from zkdash.web.core.formatting import format_value
@@ -29,7 +29,7 @@ MAX_HARMLESS_GAP_MS = 10_000
 MAX_HARMLESS_DISCONNECT_MS = 3_000
 _PROVEN_FAULTS = (FaultLocation.ENSEMBLE, FaultLocation.ELECTION)
 _UNEXPLAINED_FAULTS = (FaultLocation.UNKNOWN, FaultLocation.UNREACHABLE)
-_OUT_OF_REACH = "zkdash couldn't reach ZooKeeper for a while, so it may have had trouble."
+_OUT_OF_REACH = "Servers didn't respond for a while, so ZooKeeper may have had trouble."
 _UNSEEN_ELECTIONS = "Elections may have gone unseen."
 _UNSEEN_EXPIRIES = "Expired sessions may have gone unseen."
 _CAUSE_BY_LOSS_KIND = {
@@ -123,8 +123,13 @@ def _admit(text: str, *context: str, doubt: str) -> Finding:
     return Finding(RowOutcome.UNKNOWN, text, context=context, doubt=doubt)
 
 
-def _has_long_gap(facts: Facts) -> bool:
-    return not facts.monitored or any(gap.end - gap.start > MAX_HARMLESS_GAP_MS for gap in facts.gaps)
+def has_long_gap(window: Period, monitored: Sequence[Period], now: int) -> bool:
+    """`monitored` must reach beyond the window by twice MAX_HARMLESS_GAP_MS, because a gap counts as a whole."""
+    margin_ms = 2 * MAX_HARMLESS_GAP_MS
+    gaps = subtract_periods([Period(window.start - margin_ms, min(window.end + margin_ms, now))], monitored)
+    long_gaps = [gap for gap in gaps if gap.end - gap.start > MAX_HARMLESS_GAP_MS]
+    unseen_ms = sum(gap.end - gap.start for gap in intersect_periods([window], gaps))
+    return bool(intersect_periods([window], long_gaps)) or 2 * unseen_ms >= window.end - window.start
 
 
 # Quorum and outages
@@ -167,9 +172,11 @@ def _is_unproven(record: Outage, now: int) -> bool:
 
 def _judge_outages(facts: Facts) -> Finding:
     gap = _describe_gaps(facts)
-    long_gaps = [gap.text_with_time] if gap and _has_long_gap(facts) and not facts.may_lack_records else []
+    long_gaps = [gap.text_with_time] if gap and facts.has_long_gap and not facts.may_lack_records else []
     if failures := list_failures(facts):
-        return _describe_worst(failures, facts.now, RowOutcome.TROUBLE, long_gaps)
+        doubts = count_records([each for each in list_unproven(facts) if not each.longest.is_disconnect])
+        others = [f"Also unreachable {count(doubts, 'time')}"] if doubts else []
+        return _describe_worst(failures, facts.now, RowOutcome.TROUBLE, [*others, *long_gaps])
     if unproven := list_unproven(facts):
         return replace(_describe_worst(unproven, facts.now, RowOutcome.UNKNOWN, long_gaps), doubt=_OUT_OF_REACH)
     if facts.may_lack_records:
@@ -180,6 +187,16 @@ def _judge_outages(facts: Facts) -> Finding:
             f"{silence.server} stopped responding",
             when=f"at {format_iso_time(silence.began_at)}",
             context=["Writes depend on this server, and nothing shows whether they continued", *long_gaps],
+            evidence=facts.link_to_timeline("events"),
+            doubt=_OUT_OF_REACH,
+        )
+
+    if facts.without_majority:
+        return Finding(
+            RowOutcome.UNKNOWN,
+            "Too few servers responded for a quorum",
+            when=f"at {format_iso_time(facts.without_majority[0].start)}",
+            context=["Writes may have hung", *long_gaps],
             evidence=facts.link_to_timeline("events"),
             doubt=_OUT_OF_REACH,
         )
@@ -243,7 +260,7 @@ def _describe_gaps(facts: Facts) -> Finding | None:
 def _list_mentions(facts: Facts) -> list[str]:
     """Return what doesn't count as trouble, but may be what somebody is looking for."""
     mentions = []
-    if earlier := [each for each in facts.just_before if _is_failure(each)]:
+    if earlier := [each for each in facts.just_before if _is_failure(each) or each.is_downtime]:
         ended_at = max(each.end_as_of(facts.now) for each in earlier)
         mentions.append(f"An outage ended just before, at {format_iso_time(ended_at)}")
     if denied := [each for each in facts.records if each.longest.kind is OutageKind.NOT_AN_OUTAGE]:
@@ -251,11 +268,18 @@ def _list_mentions(facts: Facts) -> list[str]:
     if any(each.longest.is_disconnect and each.longest.fault in _UNEXPLAINED_FAULTS for each in facts.records):
         mentions.append("zkdash was briefly disconnected for an unknown reason")
     was_cut_off = any(each.longest.is_own_fault for each in facts.records)
-    if facts.monitored and not was_cut_off:
-        for servers, state in ((facts.down_servers, "down"), (facts.silent_servers, "unresponsive")):
-            if servers:
-                mentions.append(f"{listed(servers, 3)} {'were' if servers[1:] else 'was'} {state}")
+    if not facts.monitored or was_cut_off:
+        return mentions
+
+    if facts.down_servers:
+        mentions.append(f"{_name_servers(facts.down_servers)} down")
+    if facts.silent_servers:
+        mentions.append(f"{_name_servers(facts.silent_servers)} unresponsive, which can hold up clients")
     return mentions
+
+
+def _name_servers(servers: Sequence[str]) -> str:
+    return f"{listed(servers, 3)} {'were' if servers[1:] else 'was'}"
 
 
 # Elections
@@ -284,7 +308,7 @@ def _judge_elections(facts: Facts) -> Finding:
         return _admit("None recorded", doubt=_UNSEEN_ELECTIONS)
 
     led = f"{leadership.leader} was the leader"
-    if not _has_long_gap(facts):
+    if not facts.has_long_gap:
         return Finding(RowOutcome.FINE, "None", context=[] if list_failures(facts) else [led])
     if leadership.has_same_epoch_across(Period(facts.gaps[0].start, facts.gaps[-1].end)):
         return Finding(RowOutcome.FINE, "None", context=["The epoch was the same before and after the gap"])
@@ -357,7 +381,7 @@ def _describe_unchecked_sessions(facts: Facts) -> Finding | None:
     if visibility.checked_since > facts.window.start:
         reason = f"Only known to be complete since {format_iso_time(visibility.checked_since)}"
         return _admit("None recorded", reason, doubt=_UNSEEN_EXPIRIES)
-    return _admit("None recorded", doubt=_UNSEEN_EXPIRIES) if _has_long_gap(facts) else None
+    return _admit("None recorded", doubt=_UNSEEN_EXPIRIES) if facts.has_long_gap else None
 
 
 # Latency
@@ -389,7 +413,7 @@ def _judge_measurements(facts: Facts) -> Finding:
     finding = Finding(
         RowOutcome.FINE,
         f"Up to {_format_ms(latency.peak_ms)}",
-        when="while monitored" if _has_long_gap(facts) else "",
+        when="while monitored" if facts.has_long_gap else "",
         context=context,
         evidence=facts.link_to_charts(),
     )

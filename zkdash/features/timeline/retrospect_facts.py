@@ -45,12 +45,16 @@ class Facts:
     """The range, without what lies in the future. It may be empty."""
     now: int
     monitored: Sequence[Period]
+    has_long_gap: bool = False
+    """Whether a gap is long enough to hide trouble, even if only its edge is in the window."""
     may_lack_records: bool = False
     records: Sequence[SimilarRecords] = ()
     """Those of ZooKeeper itself that overlap the window."""
     just_before: Sequence[Outage] = ()
     down_servers: Sequence[str] = ()
     silent_servers: Sequence[str] = ()
+    without_majority: Sequence[Period] = ()
+    """As in `DownPeriod`."""
     leadership: Leadership
     expiries: Expiries
     latency: Latency | None = None

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 
 import orjson
 
@@ -19,7 +20,7 @@ from zkdash.features.timeline import queries
 from zkdash.features.timeline.latency import read_latency
 from zkdash.features.timeline.leadership import MAX_ROLE_CHANGES, find_leadership
 from zkdash.features.timeline.queries import RangeQuery, RangeRows
-from zkdash.features.timeline.retrospect import Retrospect, judge_range
+from zkdash.features.timeline.retrospect import MAX_HARMLESS_GAP_MS, Retrospect, RowOutcome, has_long_gap, judge_range
 from zkdash.features.timeline.retrospect_facts import (
     KINDS_CAUSED_BY_ZOOKEEPER,
     Expiries,
@@ -36,6 +37,7 @@ from zkdash.status.uptime import Period, intersect_periods
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.rows import Row, from_row
 from zkdash.timeline.wording import MAX_FIRING_DELAY_MS
+from zkdash.web.components.down_periods import read_down_periods
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.urls import with_query
 from zkdash.web.core.visibility import Visible
@@ -53,7 +55,8 @@ async def read_retrospect(
     """Return the verdict on a visible cluster. Raises StoreUnavailable."""
     dashboard, name, now = visible.unfiltered, cluster.name, now_ms()
     window = Period(min(period.since(now), now), min(period.until(now), now))
-    watched = await dashboard.outages.read_monitored(name, window.start, window.end)
+    margin_ms = 2 * MAX_HARMLESS_GAP_MS
+    watched = await dashboard.outages.read_monitored(name, window.start - margin_ms, window.end + margin_ms)
     monitored = intersect_periods([window], watched or ())
 
     query = _build_query(name, window, now)
@@ -66,6 +69,7 @@ async def read_retrospect(
         window=window,
         now=now,
         monitored=monitored,
+        has_long_gap=has_long_gap(window, watched or (), now),
         may_lack_records=watched is None or visible.outages.is_incomplete,
         records=[
             SimilarRecords(outage_from_row(row), int(row["number"])) for row in rows.records if not row["ended_before"]
@@ -84,7 +88,21 @@ async def read_retrospect(
         slowness_alerts=await _read_slowness_alerts(visible, query) if rows.slowness else (),
         range_parameters=period.range_parameters(),
     )
-    return judge_range(facts)
+    found = judge_range(facts)
+
+    absent_count = len(facts.down_servers) + len(facts.silent_servers)
+    may_have_lacked_majority = absent_count >= 2 or (absent_count, len(rows.absences)) == (1, 2)
+    if found.outages.outcome is RowOutcome.FINE and may_have_lacked_majority:  # this takes much longer to read
+        return judge_range(replace(facts, without_majority=await _read_times_without_majority(visible, name, window)))
+    return found
+
+
+async def _read_times_without_majority(visible: Visible, cluster: str, window: Period) -> list[Period]:
+    wider = Period(window.start - MAX_ELECTION_MS, min(window.end + MAX_ELECTION_MS, now_ms()))
+    lanes = await visible.events.lanes([cluster], wider.start, wider.end)
+    periods = await read_down_periods(visible.unfiltered, lanes, {}, wider, reaches_present=False)
+    times = [time for period in periods.get(cluster, ()) for time in period.without_majority]
+    return [time for time in times if time.start < window.end and time.end > window.start]
 
 
 def _build_query(cluster: str, window: Period, now: int) -> RangeQuery:

@@ -59,11 +59,18 @@ async def read_down_periods(
             alerts=alerts[name],
             is_at_risk_now=status is not None and status.verdict.health is Health.AT_RISK,
             has_always_had_three_voters=failed.server_counts[name] == 3 and _has_only_three_voters(status),
+            tolerated_failures=_count_tolerated_failures(status, failed.server_counts[name]),
+            observers=() if status is None else status.verdict.non_voters,
             failed_now=() if status is None else list_failed_servers(status.verdict),
         )
         if periods := find_down_periods(record):
             periods_by_cluster[name] = periods
     return periods_by_cluster
+
+
+def _count_tolerated_failures(status: EnsembleStatus | None, server_count: int) -> int:
+    voters = status and status.verdict.voters
+    return ((voters or server_count) - 1) // 2
 
 
 def _has_only_three_voters(status: EnsembleStatus | None) -> bool:

@@ -61,7 +61,7 @@ def test_every_feature_is_listed_once() -> None:
 @pytest.mark.parametrize(
     ("feature", "importers"),
     [
-        ("sessions", {"timeline", "alerts", "sharing", "metrics"}),
+        ("sessions", {"restart", "timeline", "alerts", "sharing", "metrics"}),
         ("recorder", {"files", "znodes", "timeline", "alerts", "sharing", "metrics"}),
         ("forecast", {"restart"}),
         ("slowness", {"znodes"}),

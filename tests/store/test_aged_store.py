@@ -48,6 +48,7 @@ FREE_STEPS, STEPS_PER_ROW = 1_500, 100
 ALLOWED_ON_PAGES = {
     "AS downtime_starts": "sums up the outages of the shown period",
     "AS starts,": "collects the times of its records",
+    "AS ended_before": "counts the outages and expired sessions of the shown period, for its verdict",
     "AS first_watched_at": "finds when each cluster was added, among its restarts",
     "AS first_connection_id": "sums up its transitions",
     "outages.ended_at >= wanted.since": "skips a cluster's later outages",
@@ -127,6 +128,16 @@ async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
         assert work.rows <= (MAX_ROWS_OF_LONGEST_RANGE if is_long else MAX_ROWS), page
     scans = [f"{page}: {scan}" for page, work in work_by_page.items() for scan in list_scans(work, ALLOWED_ON_PAGES)]
     assert not scans, "\n".join(scans)
+
+
+async def test_verdict_on_an_hour_does_not_read_the_rest_of_the_year(store_url, tmp_path):
+    async with running_site(tmp_path, *CLUSTERS) as site:
+        await site.settled()
+        with count_work(store_url) as work:
+            for cluster in (CLUSTERS[0], FLAPPING_CLUSTER):
+                await site.text(f"/api/v1/clusters/{cluster}/retrospect")
+    assert any("AS ended_before" in statement.sql for statement in work.statements)
+    assert not list_scans(work)
 
 
 @pytest.mark.postgresql

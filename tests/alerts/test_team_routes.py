@@ -366,6 +366,7 @@ async def test_upgrade_during_an_outage_of_an_application_sends_nothing_twice(tm
                     " WHERE reason_phrases <> ''"
                 )
             database.execute("DROP INDEX ix_server_changes_roles")
+            database.execute("DROP INDEX ix_server_changes_silences")
             database.execute("DROP INDEX ix_outages_followers")
             for column in (
                 "follows_id",

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Iterator
 
-from tests.simulation.outcome import Finding, Outcome
+from tests.simulation.outcome import Finding, Outcome, Past
 from tests.simulation.spans import Span, Spans
 from tests.simulation.truth import Truth
 
@@ -47,7 +47,7 @@ def judge_retrospects(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     harm |= (truth.facts["pausing"] | truth.facts["expiring"]).widen(_CALM_MARGIN_S, _LATE_ALERT_S)
     may_be_unseen = (unseen | truth.frozen | truth.facts["disk full"]).widen(_CALM_MARGIN_S, _RECONNECT_S)
 
-    for _path, span, answer in outcome.retrospects:
+    for path, span, answer in outcome.retrospects:
         says = f'"{answer["title"]}" {span}: ' + " ".join(answer[row]["sentence"] for row in _ROWS)
         core = Spans([(span.start + _EDGE_S, span.end - _EDGE_S)])
         is_calm = not harm.within(*span)
@@ -56,6 +56,13 @@ def judge_retrospects(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
         if answer["verdict"] == "no-sign" and (unseen & core).at_least(_LONG_GAP_S):
             yield Finding("gap-denied", span.end, f"{says}, but zkdash didn't see all of it")
         if answer["verdict"] == "trouble" and is_calm:
-            yield Finding("trouble-invented", span.end, f"{says}, but all was well")
+            is_misled = _has_cut_seemed_an_outage(outcome.past_by_path[path], truth, span)
+            yield Finding("trouble-invented", span.end, f"{says}, but all was well", is_imprecise=is_misled)
         if answer["verdict"] == "partly-monitored" and is_calm and not may_be_unseen.within(*span):
             yield Finding("gap-invented", span.end, f"{says}, but zkdash saw all of it")
+
+
+def _has_cut_seemed_an_outage(past: Past, truth: Truth, span: Span) -> bool:
+    """A closed tunnel looks like stopped servers. `judge_record` decides whether zkdash could have known better."""
+    blamed = Spans(record["span"] for record in past.records if record["fault"] == "ensemble")
+    return bool((blamed & truth.cut).within(*span))

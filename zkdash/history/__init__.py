@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
 from itertools import batched
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +19,7 @@ from zkdash.common.tasks import GRACE_S, Later, Wakeup, cancel, later
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.history import build_up, lines, rollups
 from zkdash.history.measures import Measure
-from zkdash.history.rollups import MINUTES, QUARTER_MS, Resolution
+from zkdash.history.rollups import MINUTES, QUARTER_MS, SUMMARIES
 from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.tracks import Track
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
@@ -228,16 +227,26 @@ class HistoryService(Service):
         *,
         since: int,
         until: int,
-        coarsest: Resolution | None = None,
     ) -> Sequence[Track]:
         """Like `read_lines` for one cluster, but at the stored resolutions, with steps of at least a minute."""
         if not stored_servers or since >= until:
             return ()
         cluster = stored_servers[0]["cluster"]
         query = self._build_line_query([measure], (), since=since, until=until)
-        query = replace(query, resolution=coarsest or query.resolution)
         rows = await self._store.read(self._read_line_rows, query, [cluster], stored_servers)
         return (await asyncio.to_thread(lines.build_tracks, query, rows[cluster], MINUTES.step_ms)).get(measure, ())
+
+    async def read_summaries(
+        self, stored_servers: Sequence[Row], measure: Measure, *, since: int, until: int
+    ) -> Sequence[Track]:
+        """Like `read_tracks`, but only what is summarised. That is much quicker, but lacks up to the last four days."""
+        own_ids = [row["id"] for row in stored_servers if row["server"] == server_history.WHOLE_CLUSTER]
+        if not own_ids:
+            return ()
+        piece = lines.Piece(SUMMARIES, since, until)
+        rows = lines.ClusterRows([], own_ids[0], [piece])
+        await self._store.read(lines.read_rows, [measure], [rows])
+        return list(lines.build_tracks_of_blocks([measure], rows, piece).values())
 
     def _build_line_query(
         self, measures: Sequence[Measure], servers: Collection[str], *, since: int, until: int

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from zkdash.common.spans import DAY_MS
 from zkdash.history import HistoryService
 from zkdash.history.measures import Measure
-from zkdash.history.rollups import SUMMARIES, round_down
 from zkdash.history.tracks import Track
 from zkdash.status.uptime import Period
 from zkdash.store.rows import Row
@@ -58,14 +57,11 @@ async def read_latency(
 
 
 async def _read_usual_ms(history: HistoryService, stored_servers: Sequence[Row], *, before: int) -> float | None:
-    """Whole intervals of the summaries are quick to read. A new cluster only has the hours since the last one."""
-    until = round_down(before, SUMMARIES.step_ms)
-    week = await history.read_tracks(
-        stored_servers, _SYNC_LATENCY, since=until - USUAL_MS, until=until, coarsest=SUMMARIES
-    )
-    return _find_median(week) or _find_median(
-        await history.read_tracks(stored_servers, _SYNC_LATENCY, since=until, until=before)
-    )
+    since = before - USUAL_MS
+    summaries = await history.read_summaries(stored_servers, _SYNC_LATENCY, since=since, until=before)
+    if (usual_ms := _find_median(summaries)) is not None:
+        return usual_ms
+    return _find_median(await history.read_tracks(stored_servers, _SYNC_LATENCY, since=since, until=before))
 
 
 def _find_median(tracks: Sequence[Track]) -> float | None:

@@ -24,7 +24,16 @@ from sqlalchemy import (
 from zkdash.store.periods import SharedRows, is_shared
 from zkdash.store.queries import fetch, fetch_together, select_distinct, split_by_end
 from zkdash.store.rows import Row
-from zkdash.store.schema import IS_ROLE_CHANGE, Connection, incidents, losses, outages, probed_servers, server_changes
+from zkdash.store.schema import (
+    IS_ROLE_CHANGE,
+    IS_SILENCE,
+    Connection,
+    incidents,
+    losses,
+    outages,
+    probed_servers,
+    server_changes,
+)
 from zkdash.store.server_history import select_last_state_changes
 
 _CLUSTER = bindparam("cluster", type_=Text)
@@ -42,8 +51,10 @@ class RangeRows(NamedTuple):
     """That of each server before the range."""
     role_changes: list[Row]
     """The newest ones to and from the role of the leader or the only server."""
-    absences: list[Row]
-    """Each `server`, with the first state (`now`) in which it didn't respond, if any."""
+    stops: list[Row]
+    """Each `server` that the cluster has had. Its `now` is "down" if it went down in the range."""
+    silences: list[Row]
+    """The `server` and `now` of those that fell silent."""
     losses: list[Row]
     """The `number` of sessions of each `kind`, and the `last_id` of their rows."""
     stored_servers: list[Row]
@@ -61,7 +72,7 @@ class RangeQuery(NamedTuple):
     changes_until: int
     max_changes: int
     alerts_until: int
-    slowness_rules: Sequence[str]
+    slowness_rules: tuple[str, ...]
 
 
 async def read_range(connection: Connection, query: RangeQuery, shared: Sequence[SharedRows]) -> RangeRows:
@@ -70,10 +81,11 @@ async def read_range(connection: Connection, query: RangeQuery, shared: Sequence
         _select_longest_records(),
         select_last_state_changes(),
         _select_role_changes(),
-        _select_absences(),
+        _select_stops(),
+        _select_silences(),
         _select_loss_counts(_to_hashable(shared)),
         _SELECT_STORED_SERVERS,
-        _select_any_alert(tuple(name for each in shared for name in each.clusters)),
+        _select_any_alert(query.slowness_rules, tuple(name for each in shared for name in each.clusters)),
     )
     return RangeRows(*await fetch_together(connection, *statements, **query._asdict()))
 
@@ -111,25 +123,28 @@ def _select_role_changes() -> Select[Any]:
 
 
 @cache
-def _select_absences() -> Select[Any]:
+def _select_stops() -> Select[Any]:
     servers = select_distinct(_change.server, _change.cluster == _CLUSTER).subquery()
-    absences = select(_change.now).where(
-        _change.cluster == _CLUSTER,
-        _change.server == servers.c.value,
-        _change.at > _SINCE,
-        _change.at <= _CHANGES_UNTIL,  # a server only counts as silent after two probes
-        func.coalesce(_change.since, _change.at) <= _UNTIL,
-        (_change.now == "down") | (_change.now == "silent"),
-    )
-    first = absences.order_by(_change.at).limit(1).scalar_subquery()
-    return select(servers.c.value.label("server"), first.label("now"))
+    stops = select(_change.now).where(*_match_changes(), _change.server == servers.c.value, _change.now == "down")
+    return select(servers.c.value.label("server"), stops.limit(1).scalar_subquery().label("now"))
+
+
+@cache
+def _select_silences() -> Select[Any]:
+    return select(_change.server, _change.now).where(*_match_changes(), text(IS_SILENCE)).distinct()
+
+
+def _match_changes() -> list[ColumnElement[bool]]:
+    """A server only counts as silent after two probes, so its row may be later than the range."""
+    began_at = func.coalesce(_change.since, _change.at)
+    return [_change.cluster == _CLUSTER, _change.at > _SINCE, _change.at <= _CHANGES_UNTIL, began_at <= _UNTIL]
 
 
 @lru_cache(maxsize=64)
-def _select_any_alert(neighbours: tuple[str, ...]) -> Select[Any]:
+def _select_any_alert(rules: tuple[str, ...], neighbours: tuple[str, ...]) -> Select[Any]:
     query = select(incidents.c.id).where(
         or_(incidents.c.cluster == _CLUSTER, *(incidents.c.cluster == name for name in neighbours)),
-        incidents.c.rule.in_(bindparam("slowness_rules", expanding=True)),
+        or_(*(incidents.c.rule == rule for rule in rules)),
         incidents.c.severity != "info",
         incidents.c.opened_at < bindparam("alerts_until", type_=BigInteger),
     )

@@ -62,7 +62,7 @@ async def read_retrospect(
     query = _build_query(name, window, now)
     rows = await dashboard.store.read(queries.read_range, query, dashboard.events.cluster_log.find_shared_rows([name]))
     changes = sorted([*rows.last_changes, *rows.role_changes], key=lambda row: (row["at"], row["id"]))
-    down_servers = _list_servers(rows, ServerState.DOWN)
+    down_servers, silent_servers = _list_servers(rows, ServerState.DOWN), _list_servers(rows, ServerState.SILENT)
 
     facts = Facts(
         cluster=name,
@@ -76,7 +76,7 @@ async def read_retrospect(
         ],
         just_before=[outage_from_row(row) for row in rows.records if row["ended_before"]],
         down_servers=down_servers,
-        silent_servers=[each for each in _list_servers(rows, ServerState.SILENT) if each not in down_servers],
+        silent_servers=[each for each in silent_servers if each not in down_servers],
         leadership=find_leadership([from_row(ServerStateChange, row) for row in changes], window, monitored),
         expiries=Expiries(
             count_by_kind=await _count_expiries(visible, cluster, query, rows.losses),
@@ -90,8 +90,8 @@ async def read_retrospect(
     )
     found = judge_range(facts)
 
-    absent_count = len(facts.down_servers) + len(facts.silent_servers)
-    may_have_lacked_majority = absent_count >= 2 or (absent_count, len(rows.absences)) == (1, 2)
+    is_one_of_many = len({*down_servers, *silent_servers}) == 1 and len(rows.stops) > 2
+    may_have_lacked_majority = bool(silent_servers) and not is_one_of_many
     if found.outages.outcome is RowOutcome.FINE and may_have_lacked_majority:  # this takes much longer to read
         return judge_range(replace(facts, without_majority=await _read_times_without_majority(visible, name, window)))
     return found
@@ -117,12 +117,12 @@ def _build_query(cluster: str, window: Period, now: int) -> RangeQuery:
         changes_until=window.end + MAX_ELECTION_MS,
         max_changes=MAX_ROLE_CHANGES,
         alerts_until=window.end + MAX_FIRING_DELAY_MS,
-        slowness_rules=[rule for rule, kind in incident_types().items() if kind.cause is CauseGroup.SLOWNESS],
+        slowness_rules=tuple(rule for rule, kind in incident_types().items() if kind.cause is CauseGroup.SLOWNESS),
     )
 
 
 def _list_servers(rows: RangeRows, state: ServerState) -> list[str]:
-    return sorted({row["server"] for row in (*rows.last_changes, *rows.absences) if row["now"] == state})
+    return sorted({row["server"] for row in (*rows.last_changes, *rows.stops, *rows.silences) if row["now"] == state})
 
 
 # Expired sessions
@@ -170,7 +170,7 @@ async def _read_slowness_alerts(visible: Visible, query: RangeQuery) -> list[Slo
     """Return the warnings and critical alerts whose condition held in the range, newest first."""
     filters = IncidentFilter(
         clusters=(query.cluster,),
-        rules=tuple(query.slowness_rules),
+        rules=query.slowness_rules,
         severities=(Severity.WARNING, Severity.CRITICAL),
         since=query.since,
         until=query.alerts_until,

@@ -1,4 +1,4 @@
-"""Index the changes to and from the role of a leader, so that finding elections skips servers that flap."""
+"""Index the changes of a leader's role and of silent servers, so that finding them skips servers that flap."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -8,7 +8,9 @@ down_revision = "0043"
 
 
 def upgrade() -> None:
-    where = sa.text("now IN ('leader', 'standalone') OR was IN ('leader', 'standalone')")
-    op.create_index(
-        "ix_server_changes_roles", "server_changes", ["cluster", "at"], sqlite_where=where, postgresql_where=where
-    )
+    for name, condition in (
+        ("ix_server_changes_roles", "now IN ('leader', 'standalone') OR was IN ('leader', 'standalone')"),
+        ("ix_server_changes_silences", "now = 'silent'"),
+    ):
+        where = sa.text(condition)
+        op.create_index(name, "server_changes", ["cluster", "at"], sqlite_where=where, postgresql_where=where)

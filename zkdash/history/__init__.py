@@ -221,32 +221,29 @@ class HistoryService(Service):
         return lines_by_cluster
 
     async def read_tracks(
-        self,
-        stored_servers: Sequence[Row],
-        measure: Measure,
-        *,
-        since: int,
-        until: int,
-    ) -> Sequence[Track]:
-        """Like `read_lines` for one cluster, but at the stored resolutions, with steps of at least a minute."""
+        self, stored_servers: Sequence[Row], measure: Measure, *, since: int, until: int, earlier_ms: int = 0
+    ) -> tuple[Sequence[Track], Sequence[Track]]:
+        """Like `read_lines` for one cluster, but at the stored resolutions, with steps of at least a minute.
+
+        The second result has the summaries of the `earlier_ms` before the range. They lack up to the last four days.
+        """
         if not stored_servers or since >= until:
-            return ()
+            return (), ()
         cluster = stored_servers[0]["cluster"]
         query = self._build_line_query([measure], (), since=since, until=until)
-        rows = await self._store.read(self._read_line_rows, query, [cluster], stored_servers)
-        return (await asyncio.to_thread(lines.build_tracks, query, rows[cluster], MINUTES.step_ms)).get(measure, ())
 
-    async def read_summaries(
-        self, stored_servers: Sequence[Row], measure: Measure, *, since: int, until: int
-    ) -> Sequence[Track]:
-        """Like `read_tracks`, but only what is summarised. That is much quicker, but lacks up to the last four days."""
-        own_ids = [row["id"] for row in stored_servers if row["server"] == server_history.WHOLE_CLUSTER]
-        if not own_ids:
-            return ()
-        piece = lines.Piece(SUMMARIES, since, until)
-        rows = lines.ClusterRows([], own_ids[0], [piece])
-        await self._store.read(lines.read_rows, [measure], [rows])
-        return list(lines.build_tracks_of_blocks([measure], rows, piece).values())
+        async def read(connection: Connection) -> list[lines.ClusterRows]:
+            rows = (await self._read_line_rows(connection, query, [cluster], stored_servers))[cluster]
+            pieces = [lines.Piece(SUMMARIES, since - earlier_ms, since)] if earlier_ms else []
+            earlier_rows = lines.ClusterRows([], rows.own_id, pieces)
+            await lines.read_rows(connection, [measure], [earlier_rows])
+            return [rows, earlier_rows]
+
+        def build(all_rows: Sequence[lines.ClusterRows]) -> list[Sequence[Track]]:
+            return [lines.build_tracks(query, rows, MINUTES.step_ms).get(measure, ()) for rows in all_rows]
+
+        tracks, earlier_tracks = await asyncio.to_thread(build, await self._store.read(read))
+        return tracks, earlier_tracks
 
     def _build_line_query(
         self, measures: Sequence[Measure], servers: Collection[str], *, since: int, until: int

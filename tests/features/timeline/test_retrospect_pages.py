@@ -2,6 +2,7 @@
 
 import json
 import re
+from unittest.mock import patch
 from urllib.parse import urlencode
 
 import pytest
@@ -157,6 +158,21 @@ async def test_latency_is_compared_with_the_time_before(site, slow_samples, outc
         max(values),
         True,
     )
+
+
+async def test_cluster_that_is_always_slow_is_compared_with_its_summaries(site):
+    await record_past_outage(site, "a")
+    start = now_ms() - 12 * DAY_MS
+    times = [
+        *range(start, start + 6 * DAY_MS, 6 * HOUR_MS),
+        *range(start + 6 * DAY_MS, start + 6 * DAY_MS + HOUR_MS, 60_000),
+    ]
+    await site.platform.history._save([("a", sample(at, ZK1, "a", sync_latency=150)) for at in times])
+    await site.platform.history.run_upkeep()
+
+    with patch.object(site.platform.history, "read_tracks", wraps=site.platform.history.read_tracks) as read_tracks:
+        answer = await ask(site, between(times[-50], times[-1]))
+    assert (answer["latency"]["outcome"], answer["usual_latency_ms"], read_tracks.call_count) == ("fine", 150, 1)
 
 
 async def test_invalid_range_is_refused(site):

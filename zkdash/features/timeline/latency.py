@@ -42,26 +42,28 @@ async def read_latency(
     history: HistoryService, stored_servers: Sequence[Row], window: Period, sample_interval_s: float
 ) -> Latency | None:
     """Return None if nothing was measured. Raises StoreUnavailable."""
-    tracks = await history.read_tracks(stored_servers, _SYNC_LATENCY, since=window.start, until=window.end)
-    usual_ms = _find_median(tracks)
-    if usual_ms is None:
+    is_short = window.end - window.start < USUAL_MS
+    tracks, earlier = await history.read_tracks(
+        stored_servers, _SYNC_LATENCY, since=window.start, until=window.end, earlier_ms=USUAL_MS if is_short else 0
+    )
+    own_median_ms = _find_median(tracks)
+    if own_median_ms is None:
         return None
 
-    peak_ms = max(filterfalse(isnan, chain.from_iterable(track.peaks for track in tracks)))
-    slowest = max(_find_slowest(track, sample_interval_s * 1000) for track in tracks)
-    if slowest.average_ms >= SLOW_MS and window.end - window.start < USUAL_MS:  # it may have been slow throughout
-        if usual_ms >= SLOW_MS:
-            usual_ms = None
-        usual_ms = await _read_usual_ms(history, stored_servers, before=window.start) or usual_ms
-    return Latency(peak_ms=peak_ms, usual_ms=usual_ms, slowest=slowest)
+    usual_ms = _find_median(earlier)
+    if usual_ms is None and is_short and own_median_ms >= SLOW_MS:  # a new cluster has no summaries yet
+        earlier, _ = await history.read_tracks(
+            stored_servers, _SYNC_LATENCY, since=window.start - USUAL_MS, until=window.start
+        )
+        usual_ms = _find_median(earlier)
+    elif usual_ms is None:
+        usual_ms = own_median_ms
 
-
-async def _read_usual_ms(history: HistoryService, stored_servers: Sequence[Row], *, before: int) -> float | None:
-    since = before - USUAL_MS
-    summaries = await history.read_summaries(stored_servers, _SYNC_LATENCY, since=since, until=before)
-    if (usual_ms := _find_median(summaries)) is not None:
-        return usual_ms
-    return _find_median(await history.read_tracks(stored_servers, _SYNC_LATENCY, since=since, until=before))
+    return Latency(
+        peak_ms=max(filterfalse(isnan, chain.from_iterable(track.peaks for track in tracks))),
+        usual_ms=usual_ms,
+        slowest=max(_find_slowest(track, sample_interval_s * 1000) for track in tracks),
+    )
 
 
 def _find_median(tracks: Sequence[Track]) -> float | None:

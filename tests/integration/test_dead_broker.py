@@ -30,6 +30,6 @@ def test_dead_broker_is_one_message(zookeeper: ZooKeeperServer, zkdash: Callable
         block_until(lambda: is_one_message(dash, sink), what="three incidents in one message")
         (hit,) = sink.hits
         title = hit.json()["data"]["title"]
-        assert title.startswith("Critical: kafka")
+        assert title.startswith("Critical: Kafka")
         assert " in prod is partly or fully unavailable" in title
         delete_tree(clients.clients[0], ROOT)

@@ -87,7 +87,7 @@ async def _review_link(sources: Sources, problem: Outage, now: int) -> Outage:
         return problem  # it may outlast the evidence
     own = find_own_znodes(problem, sources.apps.latest(problem.cluster), sources.apps.aliases)
     if problem.is_caused and (own is None or sources.clusters.get(problem.cluster) is None):
-        return problem  # its sessions can't be told from others at the moment
+        return problem  # zkdash doesn't know at the moment which znodes are the application's
 
     began_at = await _find_start_of_first_part(sources, problem)
     rows = await sources.store.read(
